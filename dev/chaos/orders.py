@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Awaitable, Callable, ContextManager, Dict, Iterator, List, Optional, Tuple
 
 import quark
-import webhooks
+from pooled import Processes
 from purchases import CUSTOMERS, ITEMS, TIMEOUT, Book, Parcel, Purchase, Wish, outcome_of
 from quark import _quark
 from quark._runtime.owner import running
@@ -30,8 +30,6 @@ SHORT, LONG = 0.3, 12
 HASTE = [1, 33, 500, 1000]
 #: The pool finds the tasks by this name.
 TASKS: List[Any] = []
-#: The event loop keeps only weak references to these.
-BACKGROUND: "List[asyncio.Future[None]]" = []
 
 
 class Plan:
@@ -126,7 +124,7 @@ class Tasks:
             await quark.step("take", self.silo.actor(Stock, Plan(order).item).enter, order, "taken", await quark.until("count"))
             return before + await quark.step("after", errand, order, "after")
 
-        self.errand, self.tour, self.approval, self.webhook = errand, tour, approval, webhooks.task_for(record.write)
+        self.errand, self.tour, self.approval = errand, tour, approval
 
 
 async def insisting(request: Callable[[], Awaitable[Any]]) -> Any:
@@ -304,10 +302,8 @@ def main(storage: str, role: str, silo_id: str, number: str, url: str, cluster: 
     record, life, pool = Record(ledger), f"{silo_id}:{number}", None
     os.environ["QUARK_TEST_HASTE"] = str(random.Random(life).choice(HASTE))
     tasks = Tasks(record, life)
-    TASKS.extend([tasks.errand, tasks.tour, tasks.approval, tasks.webhook])
-    if role == "silo" and random.Random(f"pool {life}").randrange(3) and tuple(map(int, quark.__version__.split(".")[:2])) >= (0, 5):
-        from pooled import Processes
-
+    TASKS.extend([tasks.errand, tasks.tour, tasks.approval])
+    if role == "silo" and random.Random(f"pool {life}").randrange(3):
         pool = Processes("__main__:TASKS")
         print(f"{life} has a pool", file=sys.stderr)
     asyncio.run(serve(storage, role, silo_id, life, url, cluster, host, record, rate, tasks, pool))
@@ -324,9 +320,6 @@ async def serve(storage: str, role: str, silo_id: str, life: str, url: str, clus
     os.environ.update(QUARK_STORAGE=storage, QUARK_CLUSTER=cluster)
     node = tasks.silo = await start(role, silo_id, url, cluster, host, pool, actors=actors, tasks=TASKS, storage=storage)
     load = Orders(node, record, life, tables, tasks)
-    # Only where silos leave as planned does each job run once.
-    if "QUARK_CHAOS_MIXED" in os.environ and tuple(map(int, quark.__version__.split(".")[:2])) >= (0, 5):
-        BACKGROUND.append(asyncio.ensure_future(webhooks.repeat_keys(tasks.webhook, storage, record.write)))
     if role == "client":
         return await follow_commands(node, load, rate, functools.partial(load.read, storage, cluster))
     load.stop()

@@ -1,4 +1,4 @@
-"""Gives a silo of `orders.py` the pool of ``quark run --pool process``. Earlier releases lack these modules."""
+"""Gives a silo of `orders.py` the pool of ``quark run --pool process``."""
 
 import asyncio
 import os

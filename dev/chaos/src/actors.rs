@@ -1,6 +1,6 @@
 //! The Rust program of a run with actors, like `actors.py`.
 //!
-//! It is started as `quark-chaos actors [--all-types|--messages] STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, with the remaining
+//! It is started as `quark-chaos actors [--all-types] STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, with the remaining
 //! arguments described in `program.rs`. Each call appends its id to the state of an actor. After the line `read` on standard
 //! input, the program records the states of all actors, and prints `read`.
 
@@ -14,12 +14,12 @@ use quark_actors::{ActorRef, Schedule, Turn, WithActors as _, actor};
 use quark_core::Caller;
 use tokio::task::JoinSet;
 
-use crate::load::{CallMode, PlannedCall, Targets, by_id};
+use crate::Result;
+use crate::load::{CallMode, PlannedCall, Targets};
 use crate::node::Node;
 use crate::program::Arguments;
 use crate::record::{Record, now};
 use crate::shards::Shards;
-use crate::{Result, post, queues};
 
 /// The maximum duration of an ordinary turn, in milliseconds.
 const SHORT_TURN: u64 = 3;
@@ -234,34 +234,23 @@ impl Drop for RunningTurn<'_> {
 }
 
 pub(crate) async fn run(words: &[&str]) -> Result<()> {
-    let has_messages = words.first() == Some(&post::MESSAGES);
     let (types, words) = match words {
-        [post::MESSAGES, words @ ..] => (Types(&[LEDGER]), words),
         [ALL_TYPES, words @ ..] => (Types(&[LEDGER, LEDGER, DRAFT, ALARM]), words),
         _ => (Types(&[LEDGER]), words),
     };
     let Some((settings, words)) = words.split_first_chunk() else {
         return Err(
-            "usage: quark-chaos actors [--all-types|--messages] STORAGE ACTORS LONG_TURN TIMEOUT silo|client …".into()
+            "usage: quark-chaos actors [--all-types] STORAGE ACTORS LONG_TURN TIMEOUT silo|client …".into()
         );
     };
     let settings = Settings::parse(*settings)?;
-    let mut given = Arguments::new(words)?;
-    if has_messages && given.is_silo {
-        given.beside = Some((post::SUFFIX, by_id(CallMode::Post, settings.timeout)));
-    }
+    let given = Arguments::new(words)?;
     let node = match given.is_silo {
         true => start_silo(&given, &settings, types).await?,
         false => Node::client(&given.node_config).await?,
     };
     let (actors, record) = (settings.actors, given.record.clone());
-    let (storage, cluster) = (settings.storage.clone(), given.node_config.cluster);
-    let read = async |caller: &Caller| {
-        if has_messages {
-            queues::drain(&open(&storage.parse()?, cluster)?, &record).await?;
-        }
-        read_all(caller, actors, types, &record).await
-    };
+    let read = async |caller: &Caller| read_all(caller, actors, types, &record).await;
     let targets = if types.0.contains(&DRAFT) { Targets::Sliding(actors) } else { Targets::All(actors) };
     given.serve(node, targets, Box::new(move |id| settings.append(types, id)), read).await
 }
@@ -278,9 +267,6 @@ async fn start_silo(given: &Arguments<'_>, settings: &Settings, types: Types) ->
         let deferring = Options { save_every: Some(SAVE_EVERY), ..options.clone() };
         builder = builder.actor_with(deferring, move |_| Draft(draft.clone()));
         builder = builder.actor_with(options.clone(), move |_| Alarm(alarm.clone()));
-    }
-    if given.beside.is_some() {
-        builder = builder.actor_with(options.clone(), |_| post::Courier);
     }
     let builder = builder.actor_with(options, move |_| ledger.clone());
     Ok(Node::Silo(builder.start().await?))

@@ -25,7 +25,6 @@ pub(crate) use calm::hog;
 use cluster::DetectionCluster;
 pub(crate) use cluster::until;
 use figures::{Figure, table};
-pub(crate) use queries::QueryChannel;
 
 /// The parameters of a run.
 pub(crate) struct DetectConfig {

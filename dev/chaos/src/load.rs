@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use quark_core::{Caller, Envelope};
 
+use crate::bank;
 use crate::node::ACTOR_TYPE;
 use crate::record::{Record, now};
-use crate::{bank, post};
 
 /// The number of actor ids in runs with handlers.
 pub(crate) const ACTORS: u32 = 60;
@@ -87,7 +87,6 @@ pub(crate) enum CallMode {
     Method(&'static str),
     Append { actor_type: &'static str },
     Transfer,
-    Post,
 }
 
 impl Load {
@@ -161,7 +160,6 @@ impl Load {
             CallMode::Append { actor_type } => (actor_type, "append"),
             CallMode::OneWay | CallMode::Cancelled => (ACTOR_TYPE, "echo"),
             CallMode::Transfer => return drop(tokio::spawn(self.clone().transfer(id))),
-            CallMode::Post => return drop(tokio::spawn(self.clone().post(id, timeout))),
         };
         let load = self.clone();
         if mode == CallMode::OneWay {
@@ -190,10 +188,6 @@ impl Load {
             self.record_end(&id, &bank::transfer(&self.caller, &id).await);
         }
         self.ended_with(&id, bank::transfer(&self.caller, &id).await);
-    }
-
-    async fn post(self: Arc<Self>, id: String, timeout: Duration) {
-        self.ended_with(&id, post::send(&self.caller, &id, timeout).await);
     }
 
     fn ended_with(&self, id: &str, result: quark_core::Result<String>) {

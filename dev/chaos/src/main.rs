@@ -1,17 +1,15 @@
-//! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `detect`, `mixed` and `steady`.
+//! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `detect` and `steady`.
 //!
 //! - `quark-chaos faults …` injects faults into a cluster of silos in Rust, C and Python, and checks every call
 //!   against the delivery rules. Given a storage backend, the silos run actors, whose states are checked too, the bank, or jobs.
 //! - `quark-chaos restarts …` restarts silos with actors one after another. No call may fail.
 //! - `quark-chaos detect …` measures the reaction time of membership.
-//! - `quark-chaos mixed …` runs silos of an earlier version and of this one in one cluster.
 //! - `quark-chaos steady …` sends messages through PostgreSQL for a long time, and compares the end with the beginning.
 //!
 //! These commands start other processes: `quark-chaos silo|client …` makes and handles calls,
 //! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos bank …` with accounts,
 //! `quark-chaos observed …` answers queries, and
-//! `quark-chaos hog` keeps a core busy. `mixed` also starts the earlier version's `silo`, `client`, `actors` and
-//! `observed`, so their arguments, queries and ledgers must not change.
+//! `quark-chaos hog` keeps a core busy.
 
 mod actors;
 mod bank;
@@ -21,12 +19,10 @@ mod faults;
 mod late_views;
 mod ledger;
 mod load;
-mod mixed;
 mod node;
 mod observed;
 mod orders;
 mod plan;
-mod post;
 mod process;
 mod program;
 mod queues;
@@ -106,19 +102,6 @@ fn main() -> ExitCode {
                 };
                 until_interrupted(restarts::run(&config)).await
             }
-            ["mixed", folder, earlier, update, seconds, membership, transport, loads, ref in_python @ ..] => {
-                let config = mixed::MixedConfig {
-                    in_python: mixed::python_programs(in_python),
-                    earlier: earlier.to_owned(),
-                    needs_stop: update == "stop",
-                    folder: folder.into(),
-                    lasting: Duration::from_secs(seconds.parse()?),
-                    loads: loads.split('+').map(mixed::Load::named).collect::<Result<_>>()?,
-                    memberships: memberships(membership)?,
-                    transport: (transport != "plain").then(|| transport.to_owned()),
-                };
-                until_interrupted(mixed::run(&config)).await
-            }
             ["steady", minutes, rate] => until_interrupted(steady::run(minutes.parse()?, rate.parse()?)).await,
             ["observed", ..] => observed::run(&words[1..]).await,
             ["hog"] => detect::hog(),
@@ -136,8 +119,6 @@ fn main() -> ExitCode {
                       plain|http2|http3|http2+http3 [sqlite|redis|postgres|pgbouncer|none | bank STORAGE | jobs STORAGE] | \
                       bank STORAGE PADDING silo|client … | \
                       restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
-                      mixed FOLDER EARLIER roll|stop SECONDS redis|gossip|both|postgres plain|http2|http3|http2+http3 handlers+sqlite \
-                      [EARLIER_PYTHON PYTHON SCRIPT] | \
                       steady MINUTES RATE | observed silo|client … | hog | \
                       detect FOLDER MINUTES redis|gossip|both FIGURE|all"
                 .into()),

@@ -9,7 +9,6 @@
 //! orders limited RATE PER AT                                an attempt begins; no PER milliseconds may hold more than RATE
 //! orders expects ORDER TEXT…                               an effect that the order must have
 //! orders effect ORDER TEXT…                                an effect that is in a state at the end of the run
-//! orders once ORDER TEXT                                   an effect that has just happened, and must happen only once
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -80,11 +79,6 @@ impl Orders {
             [kind @ ("expects" | "effect"), order, ref text @ ..] => {
                 let Effects { expected, found } = self.effects.entry(order.to_owned()).or_default();
                 if kind == "expects" { expected } else { found }.push(text.join(" "));
-            }
-            ["once", order, text] => {
-                let effects = self.effects.entry(order.to_owned()).or_default();
-                effects.expected = vec![text.to_owned()];
-                effects.found.push(text.to_owned());
             }
             _ => return None,
         }

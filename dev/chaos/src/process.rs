@@ -91,11 +91,6 @@ impl Process {
         self.running.as_ref()?.child.id()
     }
 
-    /// Sets the program to run from the next start on.
-    pub(crate) fn become_program(&mut self, program: Vec<String>) {
-        self.description.program = program;
-    }
-
     /// Starts the next life and waits until it is ready.
     pub(crate) async fn start(&mut self) -> Result<()> {
         self.life += 1;

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_core::{Caller, Error, ErrorKind, Request};
-use tokio::task::JoinSet;
 
 use crate::Result;
 use crate::load::{ACTORS, Load, Plan, Targets, handler_call};
@@ -28,8 +27,6 @@ pub(crate) struct Arguments<'a> {
     pub(crate) node_config: NodeConfig<'a>,
     pub(crate) record: Arc<Record>,
     rate: f64,
-    /// A second load, with the suffix for the id of its caller.
-    pub(crate) beside: Option<(&'static str, Plan)>,
 }
 
 pub(crate) async fn run(words: &[&str]) -> Result<()> {
@@ -55,7 +52,6 @@ impl<'a> Arguments<'a> {
             node_config: NodeConfig { url, cluster, host },
             record: Arc::new(Record::open(ledger)?),
             rate: rate.parse()?,
-            beside: None,
         })
     }
 
@@ -69,22 +65,13 @@ impl<'a> Arguments<'a> {
         read: impl AsyncFn(&Caller) -> Result<()>,
     ) -> Result<()> {
         println!("ready {}", node.endpoint());
-        let load = |(suffix, plan)| {
-            let who = format!("{}{suffix}:{}", self.id, self.life);
-            Load::new(node.caller().clone(), self.record.clone(), who, targets, plan)
-        };
-        let loads: Vec<_> = [("", plan)].into_iter().chain(self.beside).map(load).collect();
-        let mut calling: JoinSet<_> =
-            loads.iter().map(|load| load.clone().call_until_stopped(self.rate)).collect();
+        let who = format!("{}:{}", self.id, self.life);
+        let load = Load::new(node.caller().clone(), self.record, who, targets, plan);
+        let mut calling = Some(tokio::spawn(load.clone().call_until_stopped(self.rate)));
         let mut quiet = async || {
-            loads.iter().for_each(|load| load.stop());
-            while let Some(ended) = calling.join_next().await {
-                ended.expect("a load does not panic");
-            }
-        };
-        let all_ended = async || {
-            for load in &loads {
-                load.all_ended().await;
+            load.stop();
+            if let Some(calling) = calling.take() {
+                calling.await.expect("a load does not panic");
             }
         };
         let mut commands = commands();
@@ -92,8 +79,8 @@ impl<'a> Arguments<'a> {
             match command.as_str() {
                 "quiet" => {
                     quiet().await;
-                    all_ended().await;
-                    println!("quiet {}", loads[0].summary());
+                    load.all_ended().await;
+                    println!("quiet {}", load.summary());
                 }
                 "read" => {
                     read(node.caller()).await?;
@@ -104,7 +91,7 @@ impl<'a> Arguments<'a> {
         }
         node.stop().await;
         quiet().await;
-        tokio::time::timeout(LAST_ENDINGS, all_ended())
+        tokio::time::timeout(LAST_ENDINGS, load.all_ended())
             .await
             .map_err(|_| format!("calls had not ended {LAST_ENDINGS:?} after the stop"))?;
         Ok(())

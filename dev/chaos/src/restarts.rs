@@ -124,13 +124,13 @@ async fn restart_all(
     let id = |number: usize| format!("{}-{}", ["rust", "python"][number % 2], number + 1);
     let silos = (0..config.silos).map(|number| describe(&id(number), false)).collect();
     let mut cluster =
-        RollingCluster::start(silos, config.silos, CLIENTS.map(|id| describe(id, true)).into()).await?;
+        RollingCluster::start(silos, CLIENTS.map(|id| describe(id, true)).into()).await?;
 
     let began = Instant::now();
     let show = |round| println!("  {round:>4}  {:.1} s", began.elapsed().as_secs_f64());
     let restarted = cluster.restart_overlapping(config.rounds, show).await;
     let mut problems: Vec<String> = restarted.err().map(|error| error.to_string()).into_iter().collect();
-    problems.extend(cluster.end(Some(0)).await);
+    problems.extend(cluster.end().await);
 
     let ledger = read_ledgers(folder)?;
     let interference = Interference::default();

@@ -7,7 +7,6 @@
 pub(crate) mod actors;
 pub(crate) mod bank;
 pub(crate) mod orders;
-pub(crate) mod post;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;

@@ -17,7 +17,7 @@ use crate::{postgres, redis};
 const HANDLERS: &str = "dev/chaos/silo.py";
 const ACTORS: &str = "dev/chaos/actors.py";
 const BANK: &str = "dev/chaos/bank.py";
-pub(crate) const ORDERS: &str = "dev/chaos/orders.py";
+const ORDERS: &str = "dev/chaos/orders.py";
 /// The name that `quark-chaos` has for the storage in PostgreSQL behind PgBouncer.
 const PGBOUNCER: &str = "pgbouncer";
 /// How long a call may wait during restarts, in addition to waiting for the running turn.
@@ -178,7 +178,7 @@ fn check_membership(membership: &str) -> Result<()> {
     Err(Failure::new(format!("--membership is redis, gossip or both, not {membership:?}")))
 }
 
-pub(crate) fn check_transport(transport: &str) -> Result<()> {
+fn check_transport(transport: &str) -> Result<()> {
     if ["plain", "http2", "http3", "http2+http3"].contains(&transport) {
         return Ok(());
     }

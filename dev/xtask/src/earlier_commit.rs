@@ -32,11 +32,6 @@ impl Earlier {
         Ok(earlier)
     }
 
-    /// Returns true if it is Quark 0.2.0 or earlier, whose silos must all stop before a later one uses their store.
-    pub(crate) fn keeps_jobs_in_queues(&self) -> bool {
-        !self.tree.join("quark-actors/src/storage/jobs").exists()
-    }
-
     /// Unpacks the commit without a git worktree, which would stay registered after `target/` is deleted.
     fn unpack(&self) -> Result<()> {
         let unfinished = self.tree.with_extension("unfinished");

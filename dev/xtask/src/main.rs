@@ -26,7 +26,6 @@ mod interpreter;
 mod json_headers;
 mod markdown_links;
 mod membership_scale;
-mod mixed_versions;
 mod packages;
 mod platforms;
 mod postgres;
@@ -110,12 +109,6 @@ cargo xtask COMMAND
   steady [--minutes N] [--rate R]
                                  sends R messages a second (default 100) through PostgreSQL for N minutes
                                  (default 20); fails if the size of the tables or the latency doubles
-  mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both|postgres] [--transport plain|http2|http3|http2+http3]
-        [--load handlers|postgres|sqlite|redis|none|messages-postgres|messages-sqlite|messages-redis]
-        [--load jobs-postgres|jobs-sqlite|jobs-redis]
-                                 rolling update from the release, or from COMMIT, to the current source and back,
-                                 with handlers and with actors in each store, each for at least N seconds
-                                 (default 10); no call may fail, and no state, message or job may be lost
   detect [--minutes N] [--membership redis|gossip|both|postgres] [--only FIGURE]
                                  measures the reaction time of membership, and N minutes (default 20) without a
                                  false eviction; FIGURE is killed, killed-together, stopped, cut-off, leave,
@@ -171,7 +164,6 @@ fn main() -> ExitCode {
         Some("fuzz") => fuzz::run(args),
         Some("chaos") => chaos::chaos(args),
         Some("steady") => chaos::steady(args),
-        Some("mixed") => mixed_versions::run(args),
         Some("detect") => detection_times::run(args),
         Some("reference") => reference::run(args),
         Some("site") => site::run(args),
