@@ -24,6 +24,9 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The test of an update builds the released commit.
+          fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       # As root, it installs its tools and can make network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run

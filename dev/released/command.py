@@ -1,14 +1,11 @@
-"""Prints the commands and options of `quark`, one fact per line: `command.py TREE`."""
+"""Lists the commands and options of `quark`."""
 
 import argparse
 import re
 import runpy
-import sys
 from pathlib import Path
 from typing import Any, Iterator, List
 from unittest import mock
-
-from python import load
 
 
 class Asked(BaseException):
@@ -35,34 +32,29 @@ def is_required(argument: Any) -> bool:
 
 def of_parser(command: str, arguments: List[Any]) -> Iterator[str]:
     """Yields the shortest command line, those with its optional words, and each argument."""
-    needed = [one for one in arguments if is_required(one)]
-    words = [command, *((one.option_strings or [one.metavar])[0] for one in needed)]
-    yield " ".join(words)
+    words = [str((one.option_strings or [one.metavar])[0]) for one in arguments if is_required(one)]
+    yield f"{command}: takes [{' '.join(words)}]"
     for one in (one for one in arguments if one.nargs == "?" and not one.option_strings):
         words.append(str(one.metavar))
-        yield " ".join(words)
+        yield f"{command}: takes [{' '.join(words)}]"
     for one in arguments:
-        value = "" if one.nargs == 0 else f" {one.metavar}"
-        yield from (f"{command} {name}{value}" for name in one.option_strings)
+        name = " ".join([command, *one.option_strings[:1]])
+        yield from (f"{command} {option}: {'a flag' if one.nargs == 0 else one.metavar}" for option in one.option_strings)
         if not one.option_strings and not is_required(one):
-            yield f"{command} [{one.metavar}]"
-        yield from (" ".join([command, *one.option_strings[:1], choice]) for choice in one.choices or ())
+            yield f"{command}: may take {one.metavar}"
+        yield from (f"{name} {choice}: a choice" for choice in one.choices or ())
         if one.default not in (None, False, 0, [], argparse.SUPPRESS):
-            yield f"{command} {one.option_strings[0]} {one.default} (default)"
+            yield f"{name}: by default {one.default}"
 
 
-def main(tree: Path) -> None:
-    load(tree)
+def facts(tree: Path) -> Iterator[str]:
+    """The package must be loaded."""
     everything = parser_of(["--help"])._actions
-    print("\n".join(f"quark {name}" for one in everything for name in one.option_strings))
+    yield from (f"quark {option}: a flag" for one in everything for option in one.option_strings)
     for command in everything[-1].choices:
         if command == "certs":  # Written in Rust; its arguments are read from its help text.
-            written = next(tree.glob("*certs/src/command.rs")).read_text()
-            print("\n".join(re.findall(r"^  (quark certs \w+)", written, re.MULTILINE)))
-            print("\n".join(f"quark certs {option}" for option in re.findall(r"^  (--\w+ \w+)", written, re.MULTILINE)))
+            written = (tree / "quark-certs/src/command.rs").read_text()
+            yield from (f"{name}: a choice" for name in re.findall(r"^  (quark certs \w+)", written, re.MULTILINE))
+            yield from (f"quark certs {option}: {value}" for option, value in re.findall(r"^  (--\w+) (\w+)", written, re.MULTILINE))
         else:
-            print("\n".join(of_parser(f"quark {command}", parser_of([command])._actions)))
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+            yield from of_parser(f"quark {command}", parser_of([command])._actions)

@@ -1,10 +1,9 @@
-"""Prints the interface of a C or C++ header, one fact per line: `headers.py HEADER`.
+"""Lists the interface of a C or C++ header.
 
 It reads headers as this project writes them and is not a C++ parser.
 """
 
 import re
-import sys
 from pathlib import Path
 from typing import Iterator, List, Tuple
 
@@ -15,14 +14,16 @@ PLUMBING = re.compile(r"\b(?:ActorBase|turn|change|keep_problem)\(")
 TYPE = re.compile(r"(?:template <.*> )?(?:typedef )?(?:class|struct|union|enum class|enum) ?([\w<>]*)[^()]*")
 #: A forward declaration, and a method's definition outside of its class.
 ANNOUNCED = re.compile(r"(?:template <.*> )?(?:class|struct) \w+")
-DEFINED_APART = re.compile(r"[^(=]*\b[A-Z]\w*(?:<[^()]*>)?::~?\w+\(")
+DEFINED_APART = re.compile(r"[^(=]*\b(?:[A-Z]\w*(?:<[^()]*>)?|detail)::~?\w+\(")
+#: The name in a declaration: that of an operator, a pointer to a function, a type, a function, or anything else.
+NAME = re.compile(r"\boperator\b|(?<=\(\*)\w+|\w+(?= : |\(| =|\[|$)")
 
 
 def macros(source: str) -> Iterator[str]:
-    """Yields every macro, with its parameters or, if it has none, its value."""
-    for name, arguments, value in re.findall(r"^#define (\w+)(\([^)]*\))?(.*)", source, re.MULTILINE):
+    """Yields the macros for programs, each with its parameters or, if it has none, its value."""
+    for name, arguments, value in re.findall(r"^#define (?!\w*_HPP|QUARK_H\b)(\w+)(\([^)]*\))?(.*)", source, re.MULTILINE):
         # The numbers of the version change with each release.
-        yield f"#define {name}{arguments or ('' if name.startswith('QUARK_VERSION') else value)}"
+        yield f"{name}: #define{arguments or ('' if name.startswith('QUARK_VERSION') else value)}"
 
 
 def closing(source: str, start: int) -> int:
@@ -84,52 +85,60 @@ def calls(declaration: str) -> Iterator[str]:
         yield f"{declaration[:start]}({', '.join(types[:count])}){declaration[end:]}"
 
 
-def facts(source: str, scope: str = "") -> Iterator[str]:
+def named(scope: str, declaration: str) -> str:
+    """Puts the name of a declaration before it, and leaves out the names of private types."""
+    plain, count = re.sub(r"\{.*\}|decltype", "", declaration), 1
+    while count:  # Removes the arguments of templates, from the inside.
+        plain, count = re.subn(r"<[^<>]*>", "", plain)
+    name = f"{scope.replace('<void>', '')}::{NAME.search(plain.strip())[0]}".lstrip(":")
+    return f"{name}: " + re.sub(r"detail::\w+", "detail", declaration)
+
+
+def of_scope(source: str, scope: str = "") -> Iterator[str]:
     """Yields the declarations of a scope that programs and their derived classes can use."""
-    shown = f"{scope}: " if scope else ""
     is_public = True
     for head, body, tail in declarations(source):
         kind = TYPE.fullmatch(head)
         if head in ("public", "private", "protected"):
             is_public = head != "private"
-        elif head.startswith("namespace detail"):
-            yield from inherited(body, scope)
+        elif re.match(r"namespace (quark::)?detail\b", head):
+            yield from inherited(body)
         elif head.startswith(("namespace", "extern")):
-            yield from facts(body, head.partition("namespace ")[2])
-        elif not is_public or head.startswith("friend") or head.endswith("= delete"):
+            yield from of_scope(body, f"{scope}::{head.partition('namespace ')[2]}".strip(":"))
+        elif not is_public or head.startswith(("friend", "static_assert")) or head.endswith("= delete"):
             continue
         elif not body and ANNOUNCED.fullmatch(head) or DEFINED_APART.match(head):
             continue  # These only repeat a declaration, and depend on the order of the files.
         elif head.startswith("enum"):
-            yield shown + head
-            yield from (f"{scope}::{kind[1]}: {one}" for one in parameters(tidy(body)))
+            yield named(scope, head)
+            yield from (named(f"{scope}::{kind[1]}", one) for one in parameters(tidy(body)))
         elif kind and body and not head.startswith("typedef"):
-            yield shown + head
-            yield from facts(re.sub(r"\b(public|private|protected):(?!:)", r"\1;", body), f"{scope}::{kind[1]}")
+            yield named(scope, head)
+            yield from of_scope(re.sub(r"\b(public|private|protected):(?!:)", r"\1;", body), f"{scope}::{kind[1]}")
         elif kind:
-            yield shown + " ".join(f"{head} {{ {tidy(body)} }} {tail}".split() if body else [head])
+            yield named(scope, tidy(f"{head} {{ {body} }} {tail}") if body else head)
         elif "(" in head and not head.startswith(("typedef", "using")):
-            yield from (shown + call for call in calls(head))
+            yield from (named(scope, call) for call in calls(head))
         else:
-            yield shown + head
+            yield named(scope, head)
 
 
-def inherited(detail: str, scope: str) -> Iterator[str]:
-    """Yields what actors, logs and maps inherit from their bases in the namespace `detail`."""
+def inherited(detail: str) -> Iterator[str]:
+    """Yields what actors and logs inherit from their bases in the namespace `detail`. Maps have the base of logs."""
     for head, body, _ in declarations(detail):
         if head == "class ActorBase":
             protected = body.partition("protected:")[2].partition("private:")[0]
-            yield from (fact for fact in facts(protected, f"{scope}::Actor") if not PLUMBING.search(fact))
+            yield from (fact for fact in of_scope(protected, "quark::Actor") if not PLUMBING.search(fact))
         elif head.endswith("class Collection"):
-            yield from facts(body.partition("public:")[2].partition("protected:")[0], f"{scope}::Log and Map")
+            yield from of_scope(body.partition("public:")[2].partition("protected:")[0], "quark::Log")
 
 
 def with_parts(header: Path) -> str:
-    """Returns a header with the files that it includes from folders. Their guards are left out: programs do not include them."""
+    """Returns a header with the files that it includes from folders."""
     files, source = [header.resolve()], ""
     for file in files:
         text = file.read_text()
-        source += text if file == files[0] else re.sub(r"^#ifndef (\w+)\n#define \1\n", "", text, flags=re.MULTILINE)
+        source += text
         for name in re.findall(r'^#include "(.+)"', text, re.MULTILINE):
             part = next(place.resolve() for place in (file.parent / name, header.parent / name) if place.exists())
             if part.parent != files[0].parent and part not in files:
@@ -137,14 +146,9 @@ def with_parts(header: Path) -> str:
     return source
 
 
-def main(header: Path) -> None:
+def facts(header: Path) -> Iterator[str]:
     # Strips comments but skips literals, which may contain `//`, as URLs do.
     pattern = re.compile(r"""("(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])')|/\*.*?\*/|//[^\n]*""", re.DOTALL)
-    source = pattern.sub(lambda found: found[1] or " ", with_parts(header))
-    source = source.replace("\\\n", " ")
-    print("\n".join(macros(source)))
-    print("\n".join(facts(re.sub(r"^[ \t]*#.*", "", source, flags=re.MULTILINE))))
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    source = pattern.sub(lambda found: found[1] or " ", with_parts(header)).replace("\\\n", " ")
+    yield from macros(source)
+    yield from of_scope(re.sub(r"^[ \t]*#.*", "", source, flags=re.MULTILINE))

@@ -1,4 +1,4 @@
-"""Prints the interface of the Python package, one fact per line: `python.py TREE`.
+"""Lists the interface of the Python package.
 
 The package is imported from its source, with the stubs in place of the native module, so that nothing has to be built.
 """
@@ -22,19 +22,14 @@ from typing import Any, Dict, Iterator, List, Tuple
 #: Keeps annotations as source text, because each Python version prints objects of `typing` differently.
 AS_TEXT = __future__.annotations.compiler_flag
 
-
-class Common:
-    """A class without members of its own."""
-
-
-#: Members that every class has, that no program relies on, or that only some Python versions add.
-COMMON = {*dir(Common), "__annotations__", "__del__", "__match_args__", "__replace__"}
+#: The special methods that a program uses through Python's syntax.
+PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|await|bool|call|contains|(get|set|del)item|getattr|len|reversed|r?(or|sub))__")
 #: Public classes whose objects only Quark creates.
-NOT_CONSTRUCTED = {"quark.Enqueued", "quark.Entries", "quark.JobHandle", "quark.Jobs", "quark.States", "quark.Step", "quark.Wait"}
+NOT_CONSTRUCTED = {"quark.admin.JobSelection", "quark.Enqueued", "quark.Entries", "quark.JobHandle", "quark.Jobs", "quark.States", "quark.Step", "quark.Wait"}
 #: Classes that programs only create. Their members are the hooks of another library.
 ONLY_CONSTRUCTED = {"quark.pydantic_ai.QuarkDurability"}
 #: The public modules.
-MODULES = ["quark", *(f"quark.{name}" for name in "blocking testing storage otel prometheus sql sqlalchemy django pydantic_ai".split())]
+MODULES = ["quark", *(f"quark.{name}" for name in "admin blocking testing storage otel prometheus sql sqlalchemy django pydantic_ai".split())]
 #: Classes that programs get from public members, such as `Log.blocking`, but cannot import.
 RESULTS = ("AsyncParts", "BlockingParts", "BlockingLog", "BlockingMap")
 #: The variants of each overloaded function, by its module and name.
@@ -119,7 +114,7 @@ def of_module(module: Any) -> Iterator[str]:
         elif callable(value):
             yield from of_callable(shown, value)
         else:
-            yield shown
+            yield f"{shown}: a value"
 
 
 def type_of(annotation: Any) -> str:
@@ -138,19 +133,16 @@ def of_callable(name: str, function: Any) -> Iterator[str]:
 def of_signature(name: str, function: Any) -> Iterator[str]:
     """Yields the shortest call, each argument with its position if it has one, and the return type."""
     signature = inspect.signature(function)
-    parameters = [one for one in signature.parameters.values() if one.name not in ("self", "cls")]
+    parameters = [one for one in signature.parameters.values() if one.name not in ("self", "cls") and one.name[0] != "_"]
     several = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
     needed = [one.name for one in parameters if one.default is one.empty and one.kind not in several]
-    yield f"{name}({', '.join(needed)})"
+    yield f"{name}: needs ({', '.join(needed)})"
     for place, one in enumerate(parameters, 1):
         shown = str(one.replace(annotation=one.empty)).replace("Ellipsis", "...")
-        if one.kind is one.KEYWORD_ONLY:
-            yield f"{name}({shown if '=' in shown else shown + '='})"
-        else:
-            yield f"{name}({shown})" if one.kind in several else f"{name}({place}: {shown})"
+        yield f"{name}({one.name}): {shown}" + ("" if one.kind in (one.KEYWORD_ONLY, *several) else f" at {place}")
     if not isinstance(function, type):
         awaited = "await " if inspect.iscoroutinefunction(function) else ""
-        yield f"{awaited}{name}() -> {type_of(signature.return_annotation)}"
+        yield f"{name}: {awaited}-> {type_of(signature.return_annotation)}"
 
 
 def of_class(name: str, kind: type, is_constructed: bool = True) -> Iterator[str]:
@@ -158,9 +150,9 @@ def of_class(name: str, kind: type, is_constructed: bool = True) -> Iterator[str
     hidden = [base for base in kind.__bases__ if is_hidden(base)]
     for base in dict.fromkeys(base for one in (kind, *hidden) for base in one.__bases__):
         if base is not object and not is_hidden(base):
-            yield f"class {name}({base.__name__})"
+            yield f"{name}: derives from {base.__name__}"
     if issubclass(kind, enum.Enum):
-        yield from (f"{name}.{member.name} = {member.value!r}" for member in kind)
+        yield from (f"{name}.{member.name}: {member.value!r}" for member in kind)
         return
     annotations: Dict[str, str] = {}
     members: Dict[str, Any] = {}
@@ -170,15 +162,13 @@ def of_class(name: str, kind: type, is_constructed: bool = True) -> Iterator[str
             members.update(vars(one))
     if is_constructed and ("__init__" in members or "__new__" in members):
         yield from of_callable(name, kind)
-        yield from (f"{name}.{attribute}" for attribute in set_by(members.get("__init__")))
+        yield from (f"{name}.{attribute}: an attribute" for attribute in set_by(members.get("__init__")))
     yield from (f"{name}.{attribute}: {type_of(text)}" for attribute, text in annotations.items() if attribute[0] != "_")
     for attribute, value in members.items():
         shown = f"{name}.{attribute}"
-        if attribute in annotations or attribute in COMMON or "dataclass" in attribute:
-            continue
-        if attribute.startswith("__"):
-            yield shown
-        elif attribute.startswith("_"):
+        if PROTOCOLS.fullmatch(attribute):
+            yield f"{shown}: defined"
+        elif attribute in annotations or attribute.startswith("_"):
             continue
         elif isinstance(value, property):
             yield f"{shown}: {type_of(inspect.signature(value.fget).return_annotation)}"  # type: ignore[arg-type]
@@ -197,21 +187,12 @@ def set_by(constructor: Any) -> Iterator[str]:
     yield from (one.argval for one in steps if one.opname == "STORE_ATTR" and not one.argval.startswith("_"))
 
 
-def of_result(name: str) -> Iterator[str]:
-    """Yields a class that no module exports, wherever it is defined."""
-    modules = [module for known, module in sys.modules.items() if known.startswith("quark.")]
-    [kind] = {vars(module)[name] for module in modules if name in vars(module)}
-    return of_class(name, kind, is_constructed=False)
-
-
-def main(tree: Path) -> None:
-    load(tree)
+def facts(tree: Path) -> Iterator[str]:
+    """The package must be loaded."""
     stand_in_for_pydantic_ai(tree)
     for name in MODULES:
-        print("\n".join(of_module(importlib.import_module(name))))
+        yield from of_module(importlib.import_module(name))
+    modules = [module for known, module in sys.modules.items() if known.startswith("quark.")]
     for name in RESULTS:
-        print("\n".join(of_result(name)))
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+        [kind] = {vars(module)[name] for module in modules if name in vars(module)}
+        yield from of_class(f"quark.{name}", kind, is_constructed=False)

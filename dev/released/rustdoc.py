@@ -1,24 +1,21 @@
-"""Prints the interface of a Rust crate, one fact per line: `rustdoc.py FOLDER`.
-
-FOLDER contains the crate's documentation, the only description of its types that a stable toolchain produces. The
-module `quark_core::host` is left out: it serves only the bindings in this repository.
-"""
+"""Lists the interfaces of the Rust crates, from their documentation. A stable toolchain produces no other description of them."""
 
 import re
-import sys
 from html.parser import HTMLParser
 from pathlib import Path
 from typing import Dict, Iterator, List, Tuple
 
 from headers import closing, parameters
 
-SKIPPED = ["quark_core", "host"]
-#: Hidden items of quark_core. rustdoc shows them all the same where quark_actors exports that crate's items.
-HIDDEN = ("quark_actors::postgres::", "quark_actors::variable_text")
+#: What the documentation shows only because another crate needs it: the base of the bindings, and the internals of the stores.
+INTERNAL = re.compile(
+    r"quark_core::host::|\w+::Redis(Client|Command|Connection|Value)$"
+    r"|quark_actors::storage::(StoreOptions|open_with|check_size|PARTITIONS)$"
+)
+#: The hidden exports of quark_core. rustdoc shows them all the same where quark_actors exports that crate's items.
+HIDDEN = re.compile(r"#\[doc\(hidden\)\]\n(?:#.*\n)*pub (?:mod |use [\w:]*::\{?)([\w, ]+)")
 #: Compiler traits that programs do not name, and negative implementations.
 UNNAMED = re.compile(r"impl(<.*?>)? (!\w+|Freeze|RefUnwindSafe|StructuralPartialEq|UnsafeUnpin|UnwindSafe) for ")
-#: Two released names of the type `HostAssignment`. Each has its own facts, but declarations may spell the type in any of the three ways.
-ALIASES = re.compile(r"\b(Job|HostTask)<")
 
 
 class Page(HTMLParser):
@@ -31,8 +28,8 @@ class Page(HTMLParser):
         #: The tag that is being read, and how deeply it is nested in itself.
         self._reading = ("", 0)
         self._hidden = 0
-        # The standard library's blanket implementations, which every type has, are at the end.
-        self.feed(text.partition('id="blanket-implementations"')[0])
+        # Leaves out the methods of other types: those through `Deref`, and the blanket implementations at the end.
+        self.feed(re.sub(r'id="deref-methods.*?(?=id="trait-impl)|id="blanket-impl.*', "", text, flags=re.DOTALL))
 
     def handle_starttag(self, tag: str, attributes: "List[Tuple[str, str | None]]") -> None:
         has: Dict[str, str] = {name: value or "" for name, value in attributes}
@@ -63,7 +60,7 @@ class Page(HTMLParser):
 def tidy(declaration: str) -> str:
     """Returns a declaration as one line, without attributes and without the names of a function's arguments."""
     line = " ".join(re.sub(r"#\[.*?\]\n", "", declaration).split())
-    line = ALIASES.sub("HostAssignment<", line).replace("( ", "(").replace(", )", ")").rstrip(",")
+    line = line.replace("( ", "(").replace(", )", ")").rstrip(",")
     angles = 0
     for start, char in enumerate(line.replace("->", "  ") if re.search(r"\bfn \w", line) else ""):
         angles += (char == "<") - (char == ">")
@@ -80,9 +77,9 @@ def of_page(item: str, page: Page) -> Iterator[str]:
     may_grow = "#[non_exhaustive]" in declaration or "/* private fields */" in declaration or "pub trait" in head
     yield f"{item}: {tidy(head if may_grow else declaration)}"
     if may_grow and "pub struct" in head:
-        yield from (f"{item}: {tidy(line)}" for line in body.splitlines() if line.startswith("    pub "))
+        yield from (f"{item}::{field}: {tidy(kind)}" for field, kind in re.findall(r"^    pub (\w+): (.*)", body, re.MULTILINE))
     if may_grow and "pub enum" in head:
-        yield from (f"{item}: {variant}" for variant in parameters(tidy(body.rpartition("}")[0])))
+        yield from (re.sub(r"\w+", rf"{item}::\g<0>: \g<0>", one, count=1) for one in parameters(tidy(body.rpartition("}")[0])))
     needed = [section.rpartition(".")[2] for section, _ in parts if "id=tymethod." in section]
     if needed:
         yield f"{item}: to be implemented with {', '.join(sorted(needed))}"
@@ -90,21 +87,20 @@ def of_page(item: str, page: Page) -> Iterator[str]:
         line = tidy(text)
         told = section.startswith("variant") or (section.startswith("impl ") and " for " not in line)
         if not told and "method trait-impl" not in section and not UNNAMED.match(line):
-            yield f"{item}: {line}"
+            member = re.search(r"id=\w+\.(\w+)", section)
+            yield f"{item}::{member[1]}: {line}" if member else f"{item}: {line}"
 
 
-def main(folder: Path) -> None:
-    # Only the pages listed in all.html are up to date: the folder may still have pages of removed items.
-    for link in re.findall(r'<li><a href="([^"]+\.html)"', (folder / "all.html").read_text()):
-        *module, page = link.split("/")
-        name = "::".join([folder.name, *module, page.split(".")[1]])
-        if name.startswith(HIDDEN):
-            continue
-        if folder.name == "quark_actors" and module[:1] != ["host"] and (folder.parent / "quark_core" / link).exists():
-            print(f"{name}: as in quark_core")
-        elif [folder.name, *module[:1]] != SKIPPED:
-            print("\n".join(of_page(name, Page((folder / link).read_text()))))
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+def facts(tree: Path, documentation: Path) -> Iterator[str]:
+    hidden = set(re.findall(r"\w+", " ".join(HIDDEN.findall((tree / "quark-core/src/lib.rs").read_text()))))
+    for crate in ("quark_core", "quark_actors", "quark_certs"):
+        for link in re.findall(r'<li><a href="([^"]+\.html)"', (documentation / crate / "all.html").read_text()):
+            *module, page = link.split("/")
+            path = [*module, page.split(".")[1]]
+            name = "::".join([crate, *path])
+            if path[0] in hidden or INTERNAL.match(name):
+                continue
+            if crate == "quark_actors" and path[0] != "host" and (documentation / "quark_core" / link).exists():
+                yield f"{name}: as in quark_core"
+            else:
+                yield from of_page(name, Page((documentation / crate / link).read_text()))

@@ -1,6 +1,7 @@
-"""The programs in ``dev/released/`` print a public interface as lines, called facts. A breaking change removes a fact;
-an addition does not."""
+"""The program in ``dev/released/`` lists a public interface as lines, called facts. A breaking change removes a fact, and
+needs its line in the changelog. An addition removes none."""
 
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ from support import ROOT, postgres_program
 RELEASED = ROOT / "dev" / "released"
 sys.path.append(str(RELEASED))
 
+import breaks
 import headers
 import python
 import rustdoc
@@ -26,7 +28,7 @@ def of_python(source: str) -> Set[str]:
 
 
 def of_header(source: str) -> Set[str]:
-    return set(headers.facts(source))
+    return set(headers.of_scope(source))
 
 
 def of_rust(source: str) -> Set[str]:
@@ -128,28 +130,96 @@ def test_an_addition_removes_no_fact(of: Any, before: str, after: str) -> None:
     assert of(before) <= of(after)
 
 
-def test_a_header_has_the_same_facts_when_it_is_split_into_files(tmp_path: Path, capsys: Any) -> None:
+def test_a_header_has_the_same_facts_when_it_is_split_into_files(tmp_path: Path) -> None:
     def printed(files: "dict[str, str]") -> Set[str]:
         for name, source in files.items():
             (tmp_path / name).write_text(source)
-        headers.main(tmp_path / "quark.hpp")
-        return set(capsys.readouterr().out.split("\n"))
+        return set(headers.facts(tmp_path / "quark.hpp"))
 
     (tmp_path / "parts").mkdir()
     whole = printed({"quark.hpp": HEADER})
-    assert "quark::Change: left = 2" in whole
+    assert "quark::Change::left: left = 2" in whole
     split = {
         "quark.hpp": '#include "other.hpp"\n#include "parts/first.hpp"\n',
         "other.hpp": "void other();\n",
-        "parts/first.hpp": '#ifndef FIRST\n#define FIRST\nnamespace quark { class Silo; }\n#include "second.hpp"\n#endif\n',
+        "parts/first.hpp": '#ifndef FIRST_HPP\n#define FIRST_HPP\nnamespace quark { class Silo; }\n#include "second.hpp"\n#endif\n',
         "parts/second.hpp": HEADER + "namespace quark { inline int Silo::handle() const { return 0; } }\n",
     }
     assert printed(split) == whole
+
+
+def test_private_names_are_no_facts() -> None:
+    private = CALL.replace("timeout=None", "timeout=None, _hint=None") + "    __slots__ = ()\n    def _drain(self): ...\n"
+    assert of_python(private) == of_python(CALL)
+    assert of_header(HEADER.replace("Functions", "Table") + "namespace quark::detail::json { int more(); }") == of_header(HEADER)
+
+
+def changelog(unreleased: str, released: str = "") -> str:
+    return f"# Changelog\n\n## Unreleased\n\n{unreleased}\n\n## 1.0.0\n\n{released}\n"
+
+
+@pytest.mark.parametrize(
+    "text, passes",
+    [
+        (changelog("1. Remove `timeout` from calls of `Silo.call`."), True),
+        (changelog("- `call(timeout=…)` is gone."), True),
+        (changelog("- `Silo.call` has no\n  `timeout` any more."), True),
+        (changelog(""), False),
+        (changelog("- `Silo.call` is faster."), False),
+        (changelog("- `Silo.call` is faster.\n- A task has a `timeout`."), False),
+        (changelog("- A call has no timeout."), False),
+        (changelog("- `Silo.call` has no `timeout_ms`."), False),
+        (changelog("", released="- `Silo.call` has no `timeout`."), False),
+    ],
+)
+def test_only_an_unreleased_entry_that_names_a_break_announces_it(text: str, passes: bool) -> None:
+    released, today = ([f"quark.{fact}" for fact in of_python(source)] for source in (CALL, CALL.replace(", *, timeout=None", "")))
+    assert (breaks.unannounced(released, today, text) == []) == passes
+
+
+def test_the_name_of_a_type_announces_its_members_only_if_the_whole_type_is_gone() -> None:
+    other, text = ["quark.Client: needs ()"], changelog("- `quark.Silo` is gone.")
+    released, without_call = ([f"quark.{fact}" for fact in of_python(source)] + other for source in (CALL, SILO))
+    assert breaks.unannounced(released, other, text) == []
+    [problem] = breaks.unannounced(released, without_call, text)
+    assert "name `Silo` and `call`" in problem
+
+
+@pytest.mark.parametrize(
+    "file, old, new, entry",
+    [
+        ("include/quark.h", "quark_version(void)", "quark_version(int)", "`quark_version` takes a number."),
+        ("quark-py/python/quark/storage.py", ', "check_store"]', "]", "`quark.storage.check_store` is gone."),
+    ],
+)
+def test_the_check_fails_for_a_break_until_the_changelog_has_its_line(tmp_path: Path, file: str, old: str, new: str, entry: str) -> None:
+    def run(action: str) -> Any:
+        command = [sys.executable, "dev/released", action, "doc"]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    for folder in ("dev/released", "include", "quark-py/python", "quark-certs/src", "quark-core/src"):
+        shutil.copytree(ROOT / folder, tmp_path / folder)
+    for crate in ("quark_core", "quark_actors", "quark_certs"):
+        (tmp_path / "doc" / crate).mkdir(parents=True)
+        (tmp_path / "doc" / crate / "all.html").touch()
+    git = ["git", "-C", str(tmp_path), "-c", "user.name=a", "-c", "user.email=a@example.com"]
+    subprocess.run([*git, "init", "-q"], check=True)
+    subprocess.run([*git, "commit", "-q", "--allow-empty", "-m", "Release"], check=True)
+    (tmp_path / "CHANGELOG.md").write_text(changelog(""))
+    assert [run(action).returncode for action in ("write", "check")] == [0, 0]
+
+    (tmp_path / file).write_text((tmp_path / file).read_text().replace(old, new))
+    failed = run("check")
+    assert failed.returncode == 1 and 'under "## Unreleased"' in failed.stderr, failed.stderr
+
+    (tmp_path / "CHANGELOG.md").write_text(changelog(f"- {entry}"))
+    passed = run("check")
+    assert passed.returncode == 0, passed.stderr
 
 
 def test_the_views_and_functions_in_postgresql_are_as_released(postgres_url: str) -> None:
     schema = subprocess.check_output([sys.executable, "-m", "quark", "schema"], text=True)
     psql = [str(postgres_program("psql")), "--no-psqlrc", "-qtA", "--set=ON_ERROR_STOP=1", postgres_url]
     today = subprocess.check_output(psql, input=schema + (RELEASED / "views.sql").read_text(), text=True)
-    released = set((RELEASED / "views.txt").read_text().splitlines())
-    assert released and released - set(today.splitlines()) == set()
+    released = (RELEASED / "views.txt").read_text().splitlines()
+    assert released and breaks.unannounced(released, today.splitlines(), (ROOT / "CHANGELOG.md").read_text()) == []

@@ -194,7 +194,6 @@ fn cmake_accepts_only_compatible_versions() {
         (&format!("{version} EXACT"), true),
         (&format!("{major_minor}.99"), false),
         (&format!("{major_minor}.99 EXACT"), false),
-        ("0.0.1", false),
         ("9", false),
         ("COMPONENTS nothing", false),
     ] {

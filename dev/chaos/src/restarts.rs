@@ -123,8 +123,7 @@ async fn restart_all(
     };
     let id = |number: usize| format!("{}-{}", ["rust", "python"][number % 2], number + 1);
     let silos = (0..config.silos).map(|number| describe(&id(number), false)).collect();
-    let mut cluster =
-        RollingCluster::start(silos, CLIENTS.map(|id| describe(id, true)).into()).await?;
+    let mut cluster = RollingCluster::start(silos, CLIENTS.map(|id| describe(id, true)).into()).await?;
 
     let began = Instant::now();
     let show = |round| println!("  {round:>4}  {:.1} s", began.elapsed().as_secs_f64());

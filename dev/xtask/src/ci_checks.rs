@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::args::Args;
@@ -138,8 +138,8 @@ fn check_shared_features() -> Result<()> {
     }
 }
 
-/// Builds the documentation of the public crates in a source tree, and returns its folder.
-pub(crate) fn public_documentation(tree: &Path) -> Result<PathBuf> {
+/// Builds the documentation of the public crates, and returns its folder.
+pub(crate) fn public_documentation() -> Result<PathBuf> {
     let built = target().join("doc");
     let _ = fs::remove_dir_all(&built);
     let packages = [
@@ -153,7 +153,7 @@ pub(crate) fn public_documentation(tree: &Path) -> Result<PathBuf> {
         "quark-certs",
     ];
     let mut doc = checker(&["doc", "--quiet", "--locked", "--no-deps"])?;
-    doc.args(packages).args(["--features", &process::tokio_of_the_tests()]).current_dir(tree);
+    doc.args(packages).args(["--features", &process::tokio_of_the_tests()]);
     step("documentation", || process::run(doc.env("RUSTDOCFLAGS", "-D warnings")))?;
     Ok(built)
 }

@@ -16,7 +16,6 @@ mod detection_times;
 mod dist;
 mod dist_sources;
 mod dist_wheel;
-mod earlier_commit;
 mod files;
 mod fuzz;
 mod generated_files;
@@ -34,6 +33,7 @@ mod python;
 mod readme;
 mod redis;
 mod reference;
+mod release_build;
 mod released;
 mod ruff;
 mod sbom;
@@ -77,7 +77,7 @@ cargo xtask COMMAND
   bench --calls [the same options]
                                  an echo between two processes in C and in Python, beside ZeroMQ and one gRPC stream
   bench --released [--quick] [--only …]
-                                 programs without new features, in turns with the released version
+                                 the same programs on the current and the released version, in turns
   bench --copies                 the remaining copies of a large payload between two Python programs
   instructions [--update] [--runs N] [--only NAME]
                                  counts the instructions of the hot paths under valgrind and compares them with
@@ -126,9 +126,9 @@ cargo xtask COMMAND
   ci-checks [--deep] [NAME]      runs one or all checks: formatting, ruff, lints, features, generated, released,
                                  site, typing, packages, readme (the examples of the README and of docs/), and with
                                  --deep or by its name, targets (the types for macOS and Arm)
-  released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
-                                 release, in dev/released/
-  released --write COMMIT        writes the interfaces of COMMIT, the new release, to dev/released/
+  released [--write]             compares the interfaces for Python, C, C++, Rust and the shell with those of the
+                                 release, in dev/released/; a break needs its line in the changelog; --write records
+                                 those of HEAD as the new release
   dist [c|python] [--no-lto]     builds and checks what is published, into dist/: the library for C and C++ in its
                                  installed layout with a tarball, the portable wheel, the source distribution;
                                  --no-lto optimizes as `pip install` does, which is faster to build

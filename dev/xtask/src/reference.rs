@@ -55,7 +55,7 @@ fn build((name, work, page): &Part) -> Result<()> {
 }
 
 fn rust(folder: &Path) -> Result<()> {
-    replace(folder, &ci_checks::public_documentation(&process::root())?)
+    replace(folder, &ci_checks::public_documentation()?)
 }
 
 fn replace(empty: &Path, built: &Path) -> Result<()> {

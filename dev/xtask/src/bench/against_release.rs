@@ -1,6 +1,6 @@
-//! `bench --released`: measures programs without new features, in turns with the current and the released version.
+//! `bench --released`: measures the same programs on the current and the released version, in turns.
 //!
-//! In Python, the release's own benchmark runs on both wheels, and today's where that lacks a case. In Rust and C++, each version's benchmark does the same work.
+//! In Python, the release's own benchmark runs on both wheels. In Rust and C++, each version's benchmark does the same work.
 
 use super::case::{Case, Program, Store};
 use super::contents::TIE;
@@ -9,8 +9,8 @@ use super::results::median;
 use super::selection::Selection;
 use super::stores::Stores;
 use super::{background_load, machine, queues};
-use crate::earlier_commit::{Earlier, release};
 use crate::process::{Failure, Result};
+use crate::release_build::Release;
 
 fn cases() -> Vec<Case> {
     let works = [
@@ -31,10 +31,10 @@ fn cases() -> Vec<Case> {
     for (_, program) in queues::QUARK {
         of_jobs.extend(queues::SLOTS.map(|slots| queues::backlog(program, slots)));
     }
+    of_jobs.extend(starts_with_options());
     [of(Program::Python, &works), of_jobs, of(Program::Rust, &works), of(Program::Cpp, &works[..2])].concat()
 }
 
-/// Returns the cases that only today's benchmark has.
 fn starts_with_options() -> Vec<Case> {
     let case = |peer, work, store| Case::new(Program::Peer(peer), work, store).in_one_process();
     let mut all = vec![
@@ -52,24 +52,23 @@ pub(super) fn run(build: &Build, selection: &Selection, quick: bool) -> Result<(
     if !build.is_published() {
         return Err(Failure::new("--released compares the published builds, so it takes no other --profile"));
     }
-    let newer = starts_with_options();
-    let cases: Vec<_> =
-        cases().into_iter().chain(newer.clone()).filter(|case| selection.has(&case.to_string())).collect();
+    let cases: Vec<_> = cases().into_iter().filter(|case| selection.has(&case.to_string())).collect();
     if cases.is_empty() {
         return Err(selection.nothing_found());
     }
-    let released = Programs::build_earlier(&Earlier::of(&release()?)?, &cases)?;
-    let (current, stores) = (Programs::build(build, &cases)?, Stores::start(&cases)?);
+    let release = Release::find()?.ok_or_else(|| {
+        Failure::new("the released commit is not in this clone")
+            .hint("`git fetch --unshallow` brings the history")
+    })?;
+    let released = Programs::build_released(&release, &cases)?;
+    let (current, stores) =
+        (Programs::build(build, &cases)?.with_script_of(&released), Stores::start(&cases)?);
     let rounds = if quick { 3 } else { 7 };
     println!("\n{}; {}; medians of {rounds} rounds.\n", machine(), background_load());
     println!("| | calls a second / released | |\n|---|---:|---|");
     for case in &cases {
-        let owner_of_script = if newer.contains(case) { &current } else { &released };
         let rate = |programs: &Programs| {
-            programs
-                .with_script_of(owner_of_script)
-                .measure(case, case.seconds(), &stores)
-                .map(|figures| figures["rate"])
+            programs.measure(case, case.seconds(), &stores).map(|figures| figures["rate"])
         };
         let ratios = (0..rounds).map(|_| Ok(rate(&current)? / rate(&released)?));
         let ratio = median(ratios.collect::<Result<_>>()?).unwrap_or_default();

@@ -10,9 +10,9 @@ use super::children::{call, serve};
 use super::results::Figures;
 use super::stores::{Fresh, Stores};
 use crate::dist;
-use crate::earlier_commit::Earlier;
 use crate::process::{self, Failure, Result, cargo, root, step, target};
 use crate::python::{Lto, Needs, Profile, Venv};
+use crate::release_build::Release;
 
 /// The time limit of a measurement, which may have to fill a store first.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -118,7 +118,6 @@ fn compile_cpp(tree: &Path, library: &Path) -> Result<()> {
     step("C++", || process::run(compile.arg(format!("-Wl,-rpath,{}", library.display()))))
 }
 
-#[derive(Clone)]
 pub(super) struct Programs {
     binaries: PathBuf,
     profile: &'static str,
@@ -166,24 +165,24 @@ impl Programs {
         Ok(Self { binaries, profile: build.name, python, script: SCRIPT.into(), packages, libraries })
     }
 
-    /// Builds the programs of an earlier commit, in the published profile.
-    pub(super) fn build_earlier(earlier: &Earlier, cases: &[Case]) -> Result<Self> {
-        let (uses, binaries) = (|program| is_used(program, cases), earlier.build.join("dist"));
+    /// Builds the programs of the released commit, in the published profile.
+    pub(super) fn build_released(release: &Release, cases: &[Case]) -> Result<Self> {
+        let (uses, binaries) = (|program| is_used(program, cases), release.build.join("dist"));
         if uses(Program::Rust) || uses(Program::Cpp) {
             let targets = ["-pquark-bench", "-pquark-ffi", "--bin=quark-bench", "--lib"];
-            earlier.cargo(&[&["build", "--locked", "--profile=dist"], &targets[..]].concat())?;
+            release.cargo(&[&["build", "--locked", "--profile=dist"], &targets[..]].concat())?;
         }
         if uses(Program::Cpp) {
-            compile_cpp(&earlier.tree, &binaries)?;
+            compile_cpp(&release.tree, &binaries)?;
         }
-        let venv = need_python(cases).then(|| earlier.install_wheel()).transpose()?;
-        let (python, script) = (venv.map(|venv| venv.python()), earlier.tree.join(SCRIPT));
+        let venv = need_python(cases).then(|| release.install_wheel()).transpose()?;
+        let (python, script) = (venv.map(|venv| venv.python()), release.tree.join(SCRIPT));
         Ok(Self { binaries, profile: "dist", python, script, packages: Vec::new(), libraries: Vec::new() })
     }
 
     /// Runs the same benchmark in Python as `other`.
-    pub(super) fn with_script_of(&self, other: &Self) -> Self {
-        Self { script: other.script.clone(), ..self.clone() }
+    pub(super) fn with_script_of(self, other: &Self) -> Self {
+        Self { script: other.script.clone(), ..self }
     }
 
     /// Names the profile and the versions of the peers in C, of Python and of its packages.

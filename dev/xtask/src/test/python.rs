@@ -9,6 +9,7 @@ use crate::files;
 use crate::interpreter::Interpreter;
 use crate::process::{self, Failure, Result, root, step, target};
 use crate::python::{Needs, Venv};
+use crate::release_build::Release;
 
 /// Tests of exits, forks and interpreters, which depend on the version of CPython and on how the wheel was linked.
 const OF_PROCESSES: [&str; 4] = [
@@ -27,6 +28,9 @@ const OF_THE_WHEEL: [&str; 6] = [
     "silo/test_silo.py",
     "silo/test_tls.py",
 ];
+
+/// The tests that update the stores of the release, and run its processes.
+const WITH_THE_RELEASE: &str = "actors/test_update.py";
 
 /// The tests that a filter selects are divided among about so many processes for each core.
 const SHARES_FOR_EACH_CORE: usize = 4;
@@ -75,6 +79,14 @@ pub(super) fn start_other_languages(shares: &[Share]) -> Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Returns a Python with the wheel of the release, if one of these files needs it and the clone has that commit.
+pub(super) fn of_the_release(shares: &[Share]) -> Result<Option<PathBuf>> {
+    if !shares.iter().any(|share| share.file == WITH_THE_RELEASE) {
+        return Ok(None);
+    }
+    Release::find()?.map(|release| Ok(release.install_debug_wheel()?.python())).transpose()
 }
 
 /// Returns the jobs for the oldest and the newest other CPython of this machine, with the tests of processes. With `all`, for every

@@ -131,6 +131,9 @@ impl Selection {
         if self.dist || is_deep {
             jobs.extend(python::jobs_of_other_versions(&wheel, is_deep, filter)?);
         }
+        if let Some(released) = python::of_the_release(&shares)? {
+            jobs.iter_mut().for_each(|job| _ = job.command.env("QUARK_TEST_RELEASED_PYTHON", &released));
+        }
         Ok(jobs)
     }
 

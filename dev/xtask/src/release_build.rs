@@ -1,35 +1,36 @@
-//! The source tree of an earlier commit, with its own build folder. Both are kept below `target/`.
+//! The source tree of the released commit, with its own build folder. Both are kept below `target/`.
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
+use crate::files;
 use crate::interpreter::Interpreter;
 use crate::process::{self, Failure, Result, cargo, root, step, target};
 use crate::python::{Needs, Venv, features_of_the_tests, wheels};
 
-pub(crate) struct Earlier {
-    /// The full hash.
-    pub(crate) commit: String,
+pub(crate) struct Release {
+    commit: String,
     pub(crate) tree: PathBuf,
     pub(crate) build: PathBuf,
 }
 
-impl Earlier {
-    pub(crate) fn of(commit: &str) -> Result<Self> {
-        let name = format!("{commit}^{{commit}}");
-        let found = process::run_quietly(process::command("git").args(["rev-parse", "--verify", &name]));
-        let found = found.map_err(|_| {
-            Failure::new(format!("{commit} is not a commit of this clone"))
-                .hint("in a shallow clone, `git fetch --unshallow` brings the history")
-        })?;
-        let commit = String::from_utf8_lossy(&found.stdout).trim().to_owned();
-        let folder = target().join("earlier").join(&commit);
-        let earlier = Self { commit, tree: folder.join("tree"), build: folder.join("build") };
-        if !earlier.tree.exists() {
-            earlier.unpack()?;
+impl Release {
+    /// Unpacks the commit that `dev/released/commit.txt` names, once. Returns `None` if this clone lacks it.
+    pub(crate) fn find() -> Result<Option<Self>> {
+        Self::at(files::text(&root().join("dev/released/commit.txt"))?.trim())
+    }
+
+    fn at(commit: &str) -> Result<Option<Self>> {
+        if process::run_quietly(process::command("git").args(["cat-file", "-e", commit])).is_err() {
+            return Ok(None);
         }
-        Ok(earlier)
+        let folder = target().join("released").join(commit);
+        let release =
+            Self { commit: commit.to_owned(), tree: folder.join("tree"), build: folder.join("build") };
+        if !release.tree.exists() {
+            release.unpack()?;
+        }
+        Ok(Some(release))
     }
 
     /// Unpacks the commit without a git worktree, which would stay registered after `target/` is deleted.
@@ -49,7 +50,7 @@ impl Earlier {
     pub(crate) fn cargo(&self, arguments: &[&str]) -> Result<()> {
         let short = &self.commit[..7];
         step(&format!("cargo {} at {short}", arguments.join(" ")), || {
-            process::run(&mut self.command(arguments))
+            process::run(cargo(arguments).current_dir(&self.tree).env("CARGO_TARGET_DIR", &self.build))
         })
     }
 
@@ -79,17 +80,14 @@ impl Earlier {
         wheels(&folder).iter().try_for_each(|wheel| venv.install_built(wheel))?;
         Ok(venv)
     }
-
-    fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = cargo(arguments);
-        command.current_dir(&self.tree).env("CARGO_TARGET_DIR", &self.build);
-        command
-    }
 }
 
-/// Returns the released commit, whose interfaces are kept in `dev/released/`.
-pub(crate) fn release() -> Result<String> {
-    let path = root().join("dev/released/commit.txt");
-    let text = fs::read_to_string(&path).map_err(|e| Failure::new(format!("{}: {e}", path.display())))?;
-    Ok(text.trim().to_owned())
+#[cfg(test)]
+mod tests {
+    use super::Release;
+
+    #[test]
+    fn a_clone_without_the_commit_has_no_release() {
+        assert!(Release::at(&"1".repeat(40)).unwrap().is_none());
+    }
 }
