@@ -63,7 +63,10 @@ impl Release {
     pub(crate) fn install_debug_wheel(&self) -> Result<Venv> {
         let features = features_of_the_tests();
         let options = ["--profile", "dev", "--compression-method", "stored", "--features", &features];
-        self.install("debug-", Needs::Tests, &options)
+        let venv = self.install("debug-", Needs::Tests, &options)?;
+        // The wheel is never built again, and its build takes gigabytes.
+        let _ = fs::remove_dir_all(self.build.join("debug"));
+        Ok(venv)
     }
 
     fn install(&self, prefix: &str, needs: Needs, options: &[&str]) -> Result<Venv> {
