@@ -126,6 +126,7 @@ async fn marks_are_read_unless_there_is_a_record() {
     let file = Connection::open(folder.path().join("states.db")).unwrap();
     add_marks(&file);
     file.execute_batch("INSERT INTO mark SELECT cluster, type, 'ann', tag, silo, ends_ms FROM mark").unwrap();
+    drop(file);
     let (cluster, mut redis) = (unique("format"), raw(&redis_url()).await);
     for words in commands(&cluster, &WITH_MARKS) {
         redis::cmd(&words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();

@@ -73,13 +73,16 @@ async fn assert_refused(store: &Arc<dyn Store>, said: &str) {
 #[tokio::test]
 async fn only_the_store_that_updates_is_served_until_the_update_has_ended() {
     let (folder, server) = (kept_file("0.5.0/tasks.db"), kept_redis("0.5.0/tasks").await);
-    let stored = async || (std::fs::read(folder.path().join("states.db")).unwrap(), commands(&server).await);
+    let stored = async |url: &str| match url.strip_prefix("sqlite:") {
+        Some(path) => std::fs::read(path).unwrap(),
+        None => commands(&server).await.into_bytes(),
+    };
     for url in [sqlite_url(&folder), server.url()] {
-        let (client, before) = (kept(&url), stored().await);
+        let (client, before) = (kept(&url), stored(&url).await);
         let id = client.id().await.unwrap();
         assert_eq!(conversion(&client).await, Conversion::NotBegun);
         assert_refused(&client, NOT_BEGUN).await;
-        assert!(stored().await == before, "{url} was changed");
+        assert!(stored(&url).await == before, "{url} was changed");
 
         let worker = fenced(kept(&url)).await;
         assert_eq!([conversion(&worker).await, conversion(&client).await], [Conversion::Begun; 2]);
