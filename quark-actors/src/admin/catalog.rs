@@ -41,7 +41,7 @@ use crate::api::messages::ListedMessage;
 use crate::engine::job_census;
 pub use crate::engine::jobs::forgetting::Erasure;
 use crate::engine::jobs::lines::{self, Applied};
-use crate::engine::jobs::{reads};
+use crate::engine::jobs::reads;
 pub use crate::engine::limits::usage::LimitUsage;
 use crate::engine::wakeup::Wakeup;
 use crate::persist::StoreLink;

@@ -61,7 +61,14 @@ pub(crate) struct StoreLink {
 
 impl StoreLink {
     pub(crate) fn new(committer: Committer, store: Arc<dyn Store>, clock: Clock, encoding: Text) -> Self {
-        Self { committer, store, clock, encoding, turnstiles: Arc::default(), has_jobs_as_keys: Arc::default() }
+        Self {
+            committer,
+            store,
+            clock,
+            encoding,
+            turnstiles: Arc::default(),
+            has_jobs_as_keys: Arc::default(),
+        }
     }
 
     /// For a program that runs no actors.
@@ -252,7 +259,11 @@ impl StoreLink {
         &self.has_jobs_as_keys
     }
 
-    pub(crate) async fn list_keys(&self, after: Option<(ActorKey, StoredKey)>, most: usize) -> Result<Vec<(ActorKey, StoredKey)>> {
+    pub(crate) async fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> Result<Vec<(ActorKey, StoredKey)>> {
         self.committer.read_rows("load_key", |store| store.list_keys(after, most)).await
     }
 

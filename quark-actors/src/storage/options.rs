@@ -24,12 +24,7 @@ pub struct StoreOptions {
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self {
-            max_state: 3 << 20,
-            redis_credentials: None,
-            postgres_credentials: None,
-            is_alone: false,
-        }
+        Self { max_state: 3 << 20, redis_credentials: None, postgres_credentials: None, is_alone: false }
     }
 }
 

@@ -228,7 +228,8 @@ impl StoredKey {
 
     /// Returns true for the key of a start or a message. Signals and calls have other names or bodies.
     pub(crate) fn is_of_start(&self) -> bool {
-        !self.name.starts_with("quark.") && matches!(self.body.first(), Some(&(Self::GIVEN_TO_START | Self::MADE_FOR_START)))
+        !self.name.starts_with("quark.")
+            && matches!(self.body.first(), Some(&(Self::GIVEN_TO_START | Self::MADE_FOR_START)))
     }
 
     /// Returns true for the key of a job that has not ended. The job writes it, and nobody else must.

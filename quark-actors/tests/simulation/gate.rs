@@ -53,14 +53,7 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new(run: Arc<Run>, database: Arc<Database>, silo: SiloId) -> Self {
         let hints = (!one_in(4)).then(|| Hints::new(database.air().with_own_losses()));
-        Self {
-            edges: Arc::new(Edges::new(run.clone())),
-            run,
-            database,
-            silo,
-            hints,
-            trouble: Arc::default(),
-        }
+        Self { edges: Arc::new(Edges::new(run.clone())), run, database, silo, hints, trouble: Arc::default() }
     }
 
     /// Lets a fault of stores hit the operations that are sent in the next `time`.

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use quark_actors::{ErrorKind, Silo};
 use quark_actors::storage::commit::Found;
 use quark_actors::storage::jobs::Conversion;
 use quark_actors::storage::queues::Queue;
 use quark_actors::storage::{ActorKey, Store, open, postgres_schema};
+use quark_actors::{ErrorKind, Silo};
 use quark_testbed::Postgres;
 
 use crate::formats::{self, testdata};
@@ -93,7 +93,9 @@ fn updated_definitions(server: &Postgres) -> Vec<String> {
 
 fn load(server: &Postgres, release: &str) {
     server.sql("DROP SCHEMA IF EXISTS quark CASCADE").unwrap();
-    server.sql(&std::fs::read_to_string(testdata(&format!("{release}/tasks.postgres.sql"))).unwrap()).unwrap();
+    server
+        .sql(&std::fs::read_to_string(testdata(&format!("{release}/tasks.postgres.sql"))).unwrap())
+        .unwrap();
 }
 
 async fn fence(store: &dyn Store) -> quark_actors::Result<()> {
@@ -138,7 +140,10 @@ async fn the_script_refuses_a_later_format() {
     server.sql(&postgres_schema()).unwrap();
     server.sql("UPDATE quark.format SET format = 15 WHERE part = 'store'").unwrap();
     let error = server.sql(&postgres_schema()).unwrap_err().to_string();
-    assert!(error.contains("has format 15, and this release needs format 14; update this program"), "{error}");
+    assert!(
+        error.contains("has format 15, and this release needs format 14; update this program"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -151,9 +156,15 @@ async fn an_update_needs_the_owner_and_keeps_the_privileges_of_a_worker() {
         let closed = "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quark FROM PUBLIC; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quark TO shop;
             ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC";
         server.sql(closed).unwrap();
-        let (guest, before) = (store(&server.url().replace("postgres@", "shop:word@")), server.dump().unwrap());
+        let (guest, before) =
+            (store(&server.url().replace("postgres@", "shop:word@")), server.dump().unwrap());
         let error = fence(&*guest).await.unwrap_err();
-        assert!(error.message().contains("only the owner of its tables can update it to format 14; as that role, run"), "{error}");
+        assert!(
+            error
+                .message()
+                .contains("only the owner of its tables can update it to format 14; as that role, run"),
+            "{error}"
+        );
         assert_eq!(server.dump().unwrap(), before);
         server.sql(&postgres_schema()).unwrap();
         fence(&*guest).await.unwrap();
@@ -198,7 +209,11 @@ async fn an_update_changes_nothing_beside_a_worker_of_another_cluster_or_an_open
     server.sql(worker).unwrap();
     let before = server.dump().unwrap();
     let error = fence(&*store_of_records(&server)).await.unwrap_err();
-    assert!(error.kind() == ErrorKind::Incompatible && error.message().contains("are alive (shop/web 2); stop all"), "{error}");
+    assert!(
+        error.kind() == ErrorKind::Incompatible
+            && error.message().contains("are alive (shop/web 2); stop all"),
+        "{error}"
+    );
     assert!(server.sql(&postgres_schema()).unwrap_err().to_string().contains("are alive (shop/web 2)"));
     assert_eq!(server.dump().unwrap(), before);
 
@@ -222,8 +237,13 @@ async fn databases_with_tasks_get_the_schema_of_a_new_one_and_keep_their_grants(
         // Their names have line feeds, so they would count as definitions.
         run("DELETE FROM quark.entry; GRANT EXECUTE ON FUNCTION quark.start_task TO PUBLIC");
         run(&postgres_schema());
-        assert_eq!(run("SELECT has_function_privilege('public', 'quark.start_task'::regproc, 'EXECUTE')"), "t");
-        run("REVOKE EXECUTE ON FUNCTION quark.start_task, quark.start_task_with, quark.start_job, quark.signal, quark.signal_task FROM PUBLIC");
+        assert_eq!(
+            run("SELECT has_function_privilege('public', 'quark.start_task'::regproc, 'EXECUTE')"),
+            "t"
+        );
+        run(
+            "REVOKE EXECUTE ON FUNCTION quark.start_task, quark.start_task_with, quark.start_job, quark.signal, quark.signal_task FROM PUBLIC",
+        );
         assert_eq!(updated_definitions(&server), new, "{release}");
     }
 }
@@ -237,7 +257,10 @@ async fn a_routed_task_that_a_program_has_stored_in_format_11_gets_its_columns()
     let plain = body();
     server.sql(r"UPDATE quark.job SET body = '\xba038700'::bytea || E'big\nann'::bytea || body WHERE cluster = 'routes'").unwrap();
     fence(&*store_of_records(&server)).await.unwrap();
-    assert_eq!(server.sql("SELECT queue, fairness_key FROM quark.jobs WHERE cluster = 'routes'").unwrap(), "big|ann");
+    assert_eq!(
+        server.sql("SELECT queue, fairness_key FROM quark.jobs WHERE cluster = 'routes'").unwrap(),
+        "big|ann"
+    );
     assert_eq!(body(), plain);
 }
 
@@ -249,10 +272,15 @@ async fn a_kept_message_of_a_transaction_is_admitted_and_has_its_key() {
     let first = server.sql(HAND_IN).unwrap();
     server.sql(&postgres_schema()).unwrap();
     let store = open(&server.url().parse().unwrap(), "intake").unwrap();
-    quark_actors::jobs::StoredJobs::of(&store).complete_update().await.unwrap();
+    quark_actors::jobs::stored::StoredJobs::of(&store).complete_update().await.unwrap();
     assert_eq!(server.sql(HAND_IN).unwrap(), first);
     let queues = store.commits().unwrap();
-    let messages = queues.queues().unwrap().read_queue(ActorKey::new("Cart", "ann"), Queue::TRANSACTIONS, None, 9).await.unwrap();
+    let messages = queues
+        .queues()
+        .unwrap()
+        .read_queue(ActorKey::new("Cart", "ann"), Queue::TRANSACTIONS, None, 9)
+        .await
+        .unwrap();
     let bodies: Vec<_> = messages.iter().map(|(_, message)| &message.body[..]).collect();
     assert_eq!(bodies, [b"\x0a\x03add\x12\x03[7]\x1a\x04json\x50\x01"]);
     assert_eq!(server.sql("SELECT quark.has_intake('intake')").unwrap(), "f");

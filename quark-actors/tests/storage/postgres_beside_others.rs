@@ -113,8 +113,7 @@ async fn no_range_of_numbers_is_begun_twice_by_commits_that_wait_for_each_other_
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();
     let mut first = open_transaction(&server, "SELECT quark.begin_numbers('new')");
-    let attempt =
-        "BEGIN; SELECT FROM quark.begin_numbers('new'); SELECT nextval('quark.numbers'); ROLLBACK";
+    let attempt = "BEGIN; SELECT FROM quark.begin_numbers('new'); SELECT nextval('quark.numbers'); ROLLBACK";
     let later = [(); 2].map(|()| server.psql().args(["-c", attempt]).stdout(Stdio::piped()).spawn().unwrap());
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
     until("both wait", async || server.sql(waiting).unwrap() == "2").await;
@@ -276,7 +275,9 @@ async fn plans_that_were_made_for_empty_tables_read_no_rows_of_other_actors() {
         live_through(&*store, &format!("new-{round}")).await;
         let of_actor = blocks(&server, "");
         server.sql("INSERT INTO quark.cleared VALUES (1, 1)").unwrap();
-        let swept = server.sql("EXPLAIN (ANALYZE, BUFFERS, FORMAT YAML) SELECT quark.sweep(); SELECT pg_stat_statements_reset()");
+        let swept = server.sql(
+            "EXPLAIN (ANALYZE, BUFFERS, FORMAT YAML) SELECT quark.sweep(); SELECT pg_stat_statements_reset()",
+        );
         let swept = swept
             .unwrap()
             .lines()

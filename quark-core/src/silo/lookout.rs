@@ -46,8 +46,7 @@ impl Lookout {
             client => client?,
         };
         let is_other = |silo: &SiloInfo| silo.storage == self.own.storage && !self.own.has_address_of(silo);
-        let silos: Vec<_> =
-            client.view().silos().filter(|silo| is_other(silo)).cloned().collect();
+        let silos: Vec<_> = client.view().silos().filter(|silo| is_other(silo)).cloned().collect();
         let probes = silos.iter().map(|silo| {
             let call = client.call((inspection::TYPE, silo.silo_id.as_str()), "probe", Bytes::new());
             call.to_silo(silo.silo_id.clone()).timeout(PATIENCE).into_future()

@@ -8,7 +8,7 @@ use pyo3::types::{PyBytes, PyTuple};
 use quark_actors::Clock;
 use quark_actors::host::SimulatedNetwork;
 use quark_actors::jobs::{self, JobId, JobInfo, Signal, StepInfo};
-use quark_actors::storage::{self, StorageUrl, StoreOptions};
+use quark_actors::storage::{self, StorageUrl};
 use quark_core::{Result, host};
 
 use crate::actors::inherited_context::{self, CallOrigin};

@@ -316,7 +316,9 @@ impl Rows {
             }
         };
         let lines = keys.len();
-        let keys = StoredJobs::converted_keys(keys.into_iter().map(|(actor, key)| (to_actor(actor), to_key(py, key))).collect());
+        let keys = StoredJobs::converted_keys(
+            keys.into_iter().map(|(actor, key)| (to_actor(actor), to_key(py, key))).collect(),
+        );
         // Several lines may have become one key.
         let joined = lines - keys.len();
         Ok(joined + self.commit(py, keys.into_iter().map(commit).collect())?)

@@ -63,12 +63,7 @@ impl Admin {
 
     /// Returns the types and tasks that have jobs.
     pub async fn types(&self) -> Result<BTreeSet<String>> {
-        Ok(self.link
-            .count_jobs(true)
-            .await?
-            .into_iter()
-            .map(|count| count.actor_type.into())
-            .collect())
+        Ok(self.link.count_jobs(true).await?.into_iter().map(|count| count.actor_type.into()).collect())
     }
 
     /// Begins to check the unfinished and failed jobs against a program that has these types and tasks.

@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use quark_core::{Result, Text};
 
 use crate::api::jobs::{JobId, JobInfo, JobStatus};
-use crate::engine::jobs::{reads};
+use crate::engine::jobs::reads;
 use crate::engine::tasks::task_queues::DEFAULT_QUEUE;
 use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::StoredJob;
@@ -148,7 +148,7 @@ pub struct Selection {
 
 impl Selection {
     pub(super) fn new(link: StoreLink, filter: Filter) -> Self {
-        Self { link, queries: filter.queries(), filter, }
+        Self { link, queries: filter.queries(), filter }
     }
 
     /// Reads the next rows, and returns those that fit; `None` at the end.

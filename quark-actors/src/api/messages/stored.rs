@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quark_core::{Caller, Result, Text};
 
-use crate::engine::jobs::{reads};
+use crate::engine::jobs::reads;
 use crate::engine::wakeup::Wakeup;
 use crate::persist::rows::Rows;
 use crate::persist::{JobPages, StoreLink};

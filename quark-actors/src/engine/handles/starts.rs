@@ -217,7 +217,9 @@ impl Starts {
             let checked = before.map_or(Ok(()), |before| keyed.check_repeats(before));
             match checked.and(first) {
                 Ok(first) => used.extend(first.map(|(job, _)| (*position, job))),
-                Err(error) if error.kind() == ErrorKind::InvalidArgument => return Err(self.at(*position, error)),
+                Err(error) if error.kind() == ErrorKind::InvalidArgument => {
+                    return Err(self.at(*position, error));
+                }
                 Err(error) => return Err(error),
             }
         }

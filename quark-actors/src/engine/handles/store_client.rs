@@ -151,7 +151,10 @@ impl StoreClient {
     }
 
     async fn reach(&self) -> Result<()> {
-        self.has_answered.get_or_try_init(|| async { self.link.job_store()?.conversion().await.map(drop) }).await.copied()
+        self.has_answered
+            .get_or_try_init(|| async { self.link.job_store()?.conversion().await.map(drop) })
+            .await
+            .copied()
     }
 
     pub(super) fn wake(&self, to: ActorKey, wakeup: Wakeup) {

@@ -158,7 +158,8 @@ async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<Text>> {
     let mut found = Vec::new();
     for name in names {
         let Some(key) = link.load_key(actor.clone(), name).await? else { continue };
-        let job = FirstStart::of(&key).map_or_else(|| job_of_signal_key(&key), |first| Some(first.job?.message()));
+        let job =
+            FirstStart::of(&key).map_or_else(|| job_of_signal_key(&key), |first| Some(first.job?.message()));
         found.extend(job.filter(|job| ids.contains(job)).map(|_| key.name));
     }
     Ok(found)

@@ -22,7 +22,7 @@ use crate::engine::wakeup::{Wake, Wakeup};
 use crate::persist::rows::Rows;
 use crate::persist::settings::OperationOptions;
 use crate::persist::{Decision, StoreLink};
-use crate::rules::jobs::{Among, JobId, Start, KeyedStart, StoredJob};
+use crate::rules::jobs::{Among, JobId, KeyedStart, Start, StoredJob};
 use crate::storage::ActorKey;
 use crate::storage::commit::{Outcome, RowChange};
 use crate::storage::new_starts::NewStarts;
@@ -133,9 +133,8 @@ impl<'a> StartWriter<'a> {
             by_partition.into_values().for_each(|line| (self.wake)(line.clone(), Wakeup::Ready));
         }
         // No silo may be there to take in the arrivals of a transaction, and operators should see what they have come to.
-        let is_arrival = |start: &&&Start| {
-            start.is_committed() && start.is_job().is_some() && start.has_chosen_id()
-        };
+        let is_arrival =
+            |start: &&&Start| start.is_committed() && start.is_job().is_some() && start.has_chosen_id();
         let arrived: BTreeSet<_> = starts.iter().filter(is_arrival).map(|start| start.actor()).collect();
         for some in Vec::from_iter(arrived).chunks(LINES_AT_ONCE) {
             // Silos make up for what fails here.
@@ -155,7 +154,11 @@ impl<'a> StartWriter<'a> {
     }
 
     /// Reads the key of a start, and returns what [`KeyedStart::first`] does.
-    pub(crate) async fn first(&self, start: &Start, keyed: &KeyedStart<'_>) -> Result<Option<(Option<JobId>, Rows)>> {
+    pub(crate) async fn first(
+        &self,
+        start: &Start,
+        keyed: &KeyedStart<'_>,
+    ) -> Result<Option<(Option<JobId>, Rows)>> {
         let stored = self.link.load_key(start.actor().clone(), keyed.attempt().name().clone()).await?;
         match keyed.first(stored)? {
             None => Box::pin(migration::first_without_row(self.link, start, keyed, self.options())).await,
@@ -205,7 +208,8 @@ impl<'a> StartWriter<'a> {
     async fn add(&self, start: &Start, keyed: &KeyedStart<'_>) -> Result<Option<JobId>> {
         let (link, to, wake) = (self.link, start.actor(), self.wake);
         // A job with the id that a transaction has given out may have outlived its key.
-        let keeps_id = start.is_committed() && start.body().is_tracked && reads::load(link, start.id()).await?.is_none();
+        let keeps_id =
+            start.is_committed() && start.body().is_tracked && reads::load(link, start.id()).await?.is_none();
         let id = if keeps_id { start.id().clone() } else { JobId::new(to.clone(), MessageId::random()) };
         let body = Body { key: keyed.held_by(&id), ..start.body().clone() };
         let (work, runs): (Rows, _) = if start.is_job() != Some(true) {
@@ -236,7 +240,6 @@ impl<'a> StartWriter<'a> {
         static DEFAULTS: LazyLock<OperationOptions> = LazyLock::new(OperationOptions::default);
         self.own_type.map_or(&DEFAULTS, |own| own.options)
     }
-
 }
 
 /// Returns starts for one call of the function of PostgreSQL. They have the trace of the first.

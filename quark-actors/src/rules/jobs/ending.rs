@@ -279,7 +279,8 @@ impl JobEnd<'_> {
         let after = |time: Duration| Some(to_millis((now + time + Duration::from_secs(1)).min(*NEVER)));
         // While its key holds, a start with that key gives out its handle. A task has no setting that could shorten that time.
         let key = job.key().filter(|_| body.is_task()).map(StartKey::kept);
-        let kept = options.keep_jobs.max(key.or(body.is_own_key().then_some(options.keep_keys)).unwrap_or_default());
+        let kept =
+            options.keep_jobs.max(key.or(body.is_own_key().then_some(options.keep_keys)).unwrap_or_default());
         let known = if body.is_task() { kept } else { options.keep_jobs };
         (progress.wakes, progress.kept_until) = (after(kept), after(known));
         if progress.is_problem && policy.retention == Retention::UntilDismissed {

@@ -202,8 +202,7 @@ impl Line {
             self.cancel_with_predecessor(arrival);
             return id.clone();
         };
-        let has_key =
-            arrival.key().is_some() || arrival.body().is_own_key();
+        let has_key = arrival.key().is_some() || arrival.body().is_own_key();
         let lifetime = keep_jobs.filter(|_| !has_key).map_or(ALIAS_LIFETIME, |keep| keep.min(ALIAS_LIFETIME));
         let alias = alias_of(&other, self.now, lifetime);
         self.change(id, |progress| *progress = alias);

@@ -100,7 +100,8 @@ impl<'a> KeyedStart<'a> {
     /// `INVALID_ARGUMENT` if that start was another.
     pub(crate) fn first(&self, stored: Option<StoredKey>) -> Result<Option<(Option<JobId>, Rows)>> {
         let Some(stored) = self.attempt.in_force(stored) else { return Ok(None) };
-        let first = FirstStart::of(&stored).ok_or_else(|| self.attempt.refusal(self.subject(), "as a call"))?;
+        let first =
+            FirstStart::of(&stored).ok_or_else(|| self.attempt.refusal(self.subject(), "as a call"))?;
         self.check_repeats(&first)?;
         Ok(Some((first.job, confirmation(stored))))
     }

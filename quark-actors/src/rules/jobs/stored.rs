@@ -12,8 +12,8 @@ use super::gathering::Gathering;
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
 use super::reported::Reported;
-use super::verdicts::{self, cancellation};
 use super::start_key::FirstStart;
+use super::verdicts::{self, cancellation};
 use crate::persist::rows::Rows;
 use crate::rules::runs::history::History;
 use crate::rules::runs::run::Ending;
@@ -515,7 +515,9 @@ impl StoredJob {
 
     /// Returns the rows that carry out a retry, as far as the row is concerned. `key` is what the store has for the key of its start.
     pub(crate) fn begun_anew(&self, key: Option<StoredKey>, now: SystemTime) -> Rows {
-        let (held, job_of) = (self.body.key.as_deref().map(StartKey::held), |key: &StoredKey| FirstStart::of(key).map(|first| first.job));
+        let (held, job_of) = (self.body.key.as_deref().map(StartKey::held), |key: &StoredKey| {
+            FirstStart::of(key).map(|first| first.job)
+        });
         let key = key.zip(held).filter(|(key, held)| job_of(key) == job_of(held) && key.until > now);
         let JobProgress { news_read, retries, was_claimed, replaced, .. } = *self.progress;
         let history = History {

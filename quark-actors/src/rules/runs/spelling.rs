@@ -14,7 +14,12 @@ use crate::values::sets::Sets;
 const MAX_DEPTH: usize = 32;
 
 /// Returns the digest of arguments in that spelling.
-pub(crate) fn spelt_digest(options: &OperationOptions, method: &str, encoding: &str, arguments: &[u8]) -> [u8; 16] {
+pub(crate) fn spelt_digest(
+    options: &OperationOptions,
+    method: &str,
+    encoding: &str,
+    arguments: &[u8],
+) -> [u8; 16] {
     let json = (encoding == "msgpack").then(|| msgpack::as_json(arguments, MAX_DEPTH)).flatten();
     let arguments = json.as_ref().map_or(arguments, String::as_bytes);
     digest(&spell(options, method, arguments)).to_be_bytes()
@@ -145,8 +150,8 @@ mod tests {
         for other in [r#"[{"b":"\u00e4", "a":5.0}, [2,1]]"#, r#"{"tags":[1,2],"":[{"a":5,"b":"ä"}]}"#] {
             assert_eq!(spelt(other), r#"0={"a":5e0,"b":"ä"},1=[1e0,2e0]"#);
         }
-            assert_eq!(spelt(r#"{"to":1}"#), spelt("[1,[]]"));
-            assert_eq!(spelt(""), spelt("[]"));
+        assert_eq!(spelt(r#"{"to":1}"#), spelt("[1,[]]"));
+        assert_eq!(spelt(""), spelt("[]"));
         let numbers = "[0.00001, 100, -0.0, -1.50, 0.1, 10000000000000000]";
         assert_eq!(spelt(numbers), spelt("[1e-05, 1E+2, 0, -15e-1, 0.10000000000000001, 1e16]"));
     }
@@ -169,7 +174,7 @@ mod tests {
             r#"["1",2]"#,
             "x",
         ];
-            assert_eq!(all.iter().map(|one| spelt(one)).collect::<HashSet<_>>().len(), all.len());
+        assert_eq!(all.iter().map(|one| spelt(one)).collect::<HashSet<_>>().len(), all.len());
         assert_ne!(spelt("[1,[[1,50]]]"), spelt("[1,[[50,1]]]"));
     }
 }

@@ -307,7 +307,10 @@ impl Signals {
 
 /// Returns the job that has got the signal with this key; `None` for any other key.
 pub(crate) fn job_of_signal_key(key: &StoredKey) -> Option<MessageId> {
-    key.body.first_chunk().filter(|_| key.name.starts_with(SIGNAL_KEY)).map(|id| MessageId(u128::from_be_bytes(*id)))
+    key.body
+        .first_chunk()
+        .filter(|_| key.name.starts_with(SIGNAL_KEY))
+        .map(|id| MessageId(u128::from_be_bytes(*id)))
 }
 
 /// Returns the name within the [id](Signal::id) of a signal.

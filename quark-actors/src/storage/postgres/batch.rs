@@ -83,9 +83,7 @@ fn is_implied(commit: &Commit, condition: &Condition) -> bool {
         Condition::KeyIsFree { name, .. } => {
             commit.rows.iter().any(|row| matches!(row, RowChange::Key(key) if key.name == *name))
         }
-        Condition::ReminderDue { .. }
-        | Condition::Message { .. }
-        | Condition::Job(_) => false,
+        Condition::ReminderDue { .. } | Condition::Message { .. } | Condition::Job(_) => false,
     }
 }
 

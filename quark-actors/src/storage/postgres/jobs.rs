@@ -12,9 +12,9 @@ use super::lookups::{EntryLookup, JobLookup, StageLookup};
 use super::rows::select;
 use super::{Inner, PostgresStore, migration, rows, signed};
 use crate::storage::jobs::{
-    Conversion, NewBody, EntryKey, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow,
-    JobStart, JobState, JobStatus, JobStore, KeyCount, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry,
-    WholeJob, end_of_prefix,
+    Conversion, EntryKey, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow,
+    JobStart, JobState, JobStatus, JobStore, KeyCount, MinuteCounts, NewBody, ReadyCount, ReadyQuery,
+    StoredEntry, WholeJob, end_of_prefix,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, from_millis, to_millis};

@@ -34,21 +34,26 @@ impl Links {
             Some(id) => known.check(id),
             None => known.get().map_or(Ok(()), |_| Err(EMPTIED.to_owned())),
         });
-        let installation = Installation::new(&STORE_PART, ANSWER_LIMIT, check_id, Updates::OnRequest { cluster: cluster.to_owned() });
+        let installation = Installation::new(
+            &STORE_PART,
+            ANSWER_LIMIT,
+            check_id,
+            Updates::OnRequest { cluster: cluster.to_owned() },
+        );
         let database = PostgresDatabase::new("storage", url, options.postgres_credentials, installation)?;
         let writes =
             [(); WRITERS].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
         let reads = PostgresLink::new(database, false).into();
-        Ok(Self {
-            reads,
-            writes,
-            url: url.to_string(),
-        })
+        Ok(Self { reads, writes, url: url.to_string() })
     }
 
     /// Adds the URL to an error.
     pub(super) fn named(&self, error: &Error) -> Error {
-        let kind = if error.kind() == ErrorKind::Incompatible { error.kind() } else { ErrorKind::StorageUnavailable };
+        let kind = if error.kind() == ErrorKind::Incompatible {
+            error.kind()
+        } else {
+            ErrorKind::StorageUnavailable
+        };
         Error::new(kind, self.unavailable(error.message()).message())
             .with_delivered(error.delivered())
             .with_retryable(error.is_retryable())

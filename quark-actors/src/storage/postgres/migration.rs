@@ -12,7 +12,6 @@ use crate::storage::queues::Queue;
 pub(super) const FOUND_FORMAT: &str = "CASE WHEN to_regproc('quark.key_1') IS NULL THEN greatest(format, 14) ELSE coalesce(
     (SELECT max(n) FROM generate_series(4, 13) n WHERE to_regproc('quark.store_format_' || n) IS NOT NULL), least(format, 13)) END";
 
-
 pub(super) async fn stage(store: &Inner) -> Result<Conversion> {
     Ok(match store.links.reads().installed().await? {
         Some(found) if found.format < super::STORE_PART.format => Conversion::NotBegun,

@@ -9,9 +9,7 @@ use quark_core::{Result, Text};
 
 use crate::storage::commit::{Found, FoundWithKeys};
 use crate::storage::items::{Generation, ItemPage};
-use crate::storage::queues::{
-    DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage,
-};
+use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
 /// Completes a statement that reads jobs without their values.

@@ -32,9 +32,8 @@ const REFUSED: &str = "QK002";
 impl TransactionStore for PostgresStore {
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>> {
         self.run(|store| async move {
-            let found = store
-                .read("SELECT quark.has_intake($1) OR quark.has_intake($1 || ' signals')", &[])
-                .await?;
+            let found =
+                store.read("SELECT quark.has_intake($1) OR quark.has_intake($1 || ' signals')", &[]).await?;
             found.first().map_or(Ok(false), |row| rows::field(row, 0))
         })
     }

@@ -99,7 +99,10 @@ pub(super) async fn replace_bodies(store: &Inner, bodies: Vec<NewBody>) -> Resul
             let mail = partition_key(&store.cluster, actor.partition(), MAIL);
             script(REPLACE_MESSAGE, &[mail], [queue_entry(&actor, &queue), id.to_string()]).arg(body)
         }
-        None => RedisCommand::new("HSET").arg(&own_keys(&store.cluster, &JobId::new(actor, id))[0]).arg("body").arg(body),
+        None => RedisCommand::new("HSET")
+            .arg(&own_keys(&store.cluster, &JobId::new(actor, id))[0])
+            .arg("body")
+            .arg(body),
     };
     if bodies.is_empty() { Ok(()) } else { store.write(bodies.into_iter().map(command).collect()).await }
 }

@@ -133,7 +133,9 @@ impl Database {
     /// Those of [`write`](Self::write).
     pub(super) fn replace_bodies(&mut self, bodies: &[NewBody]) -> Result<()> {
         let cluster = self.file.cluster.clone();
-        self.write(|transaction| bodies.iter().try_for_each(|new| migration::replace_body(transaction, &cluster, new)))
+        self.write(|transaction| {
+            bodies.iter().try_for_each(|new| migration::replace_body(transaction, &cluster, new))
+        })
     }
 
     /// # Errors

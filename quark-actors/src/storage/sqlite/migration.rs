@@ -30,8 +30,7 @@ const MARK_CLUSTERS: &str = "INSERT OR IGNORE INTO conversion
     SELECT DISTINCT cluster FROM state UNION SELECT DISTINCT cluster FROM reminder UNION SELECT DISTINCT cluster FROM answer
     UNION SELECT DISTINCT cluster FROM job UNION SELECT DISTINCT cluster FROM queue WHERE cluster <> ''";
 
-const REPLACE_JOB: &str =
-    "UPDATE job_value SET body = ?5 WHERE journal = (SELECT journal FROM job WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4)";
+const REPLACE_JOB: &str = "UPDATE job_value SET body = ?5 WHERE journal = (SELECT journal FROM job WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4)";
 const REPLACE_MESSAGE: &str = "UPDATE message SET body = ?5
     WHERE id = ?4 AND queue = (SELECT number FROM queue WHERE cluster = ?1 AND part = ?6 AND type = ?2 AND id = ?3 AND name = ?7)";
 
@@ -105,12 +104,19 @@ fn change_layout(connection: &Connection) -> Result<()> {
 }
 
 pub(super) fn replace_body(connection: &Connection, cluster: &str, new: &NewBody) -> Result<()> {
-    let (of, id, number, body) = (&*new.actor.actor_type, &*new.actor.actor_id, new.id.to_string(), &new.body[..]);
+    let (of, id, number, body) =
+        (&*new.actor.actor_type, &*new.actor.actor_id, new.id.to_string(), &new.body[..]);
     match &new.queue {
         None => connection.prepare_cached(REPLACE_JOB)?.execute(params![cluster, of, id, number, body]),
-        Some(queue) => {
-            connection.prepare_cached(REPLACE_MESSAGE)?.execute(params![cluster, of, id, number, body, new.actor.partition(), queue.name()])
-        }
+        Some(queue) => connection.prepare_cached(REPLACE_MESSAGE)?.execute(params![
+            cluster,
+            of,
+            id,
+            number,
+            body,
+            new.actor.partition(),
+            queue.name()
+        ]),
     }
     .map(drop)
 }

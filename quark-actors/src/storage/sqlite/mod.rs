@@ -32,8 +32,8 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, NewBody, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, KeyCount,
-    MinuteCounts, ReadyCount, StoredEntry, WholeJob,
+    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, KeyCount,
+    MinuteCounts, NewBody, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,

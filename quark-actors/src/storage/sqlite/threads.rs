@@ -99,7 +99,10 @@ impl Threads {
     }
 
     /// Runs an operation of an update on the writing thread, in a transaction of its own.
-    pub(super) async fn convert(self, operation: impl FnOnce(&mut Database) -> Result<()> + Send + 'static) -> Result<()> {
+    pub(super) async fn convert(
+        self,
+        operation: impl FnOnce(&mut Database) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
         self.check_process()?;
         let (answer, answered) = oneshot::channel();
         let run = Box::new(move |database: &mut Database| drop(answer.send(operation(database))));

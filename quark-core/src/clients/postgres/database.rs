@@ -180,7 +180,9 @@ impl Session {
 
     /// Takes what a look at the part has found, and fails unless this program may use it.
     fn check(&self, installation: &Installation, found: Result<Option<Installed>>) -> Result<()> {
-        let format = found.and_then(|found| found.map_or(Ok(0), |found| installation.check_format(&found).map(|()| found.format)));
+        let format = found.and_then(|found| {
+            found.map_or(Ok(0), |found| installation.check_format(&found).map(|()| found.format))
+        });
         self.format.store(*format.as_ref().unwrap_or(&0), Ordering::Relaxed);
         format.map(drop)
     }

@@ -110,10 +110,12 @@ impl From<PostgresError> for Error {
     fn from(error: PostgresError) -> Self {
         let delivered = if error.is_in_doubt { Delivered::Unknown } else { Delivered::No };
         let may_pass = !error.is_in_doubt && !error.is_permanent() && !error.is_about_data();
-        let kind = if error.cause == Cause::Format { ErrorKind::Incompatible } else { ErrorKind::StorageUnavailable };
-        Self::new(kind, error.message)
-            .with_delivered(delivered)
-            .with_retryable(may_pass)
+        let kind = if error.cause == Cause::Format {
+            ErrorKind::Incompatible
+        } else {
+            ErrorKind::StorageUnavailable
+        };
+        Self::new(kind, error.message).with_delivered(delivered).with_retryable(may_pass)
     }
 }
 

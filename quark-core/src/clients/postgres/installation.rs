@@ -84,9 +84,13 @@ impl Installation {
             rows = self.read(connection, &sql, &[name, &self.cluster()]).await?;
         }
         let Some(row) = rows.first() else { return (self.check_id)(None).map(|()| None).map_err(setup) };
-        let found = Installed { id: row.try_get(0)?, format: row.try_get(1)?, has_rows_to_convert: row.try_get(2)? };
+        let found =
+            Installed { id: row.try_get(0)?, format: row.try_get(1)?, has_rows_to_convert: row.try_get(2)? };
         if found.format > *own {
-            let problem = format!("the {name} has format {}, and this release needs format {own}; update this program", found.format);
+            let problem = format!(
+                "the {name} has format {}, and this release needs format {own}; update this program",
+                found.format
+            );
             return Err(PostgresError::new(Cause::Format, problem));
         }
         (self.check_id)(Some(&found.id)).map_err(setup)?;
@@ -103,7 +107,9 @@ impl Installation {
                 found.format
             )
         } else if found.has_rows_to_convert && !self.may_convert.load(Ordering::Relaxed) {
-            format!("the update of the {name} to format {own} has not ended; a worker of this release completes it")
+            format!(
+                "the update of the {name} to format {own} has not ended; a worker of this release completes it"
+            )
         } else {
             return Ok(());
         };
@@ -113,7 +119,11 @@ impl Installation {
     /// Returns the part, after it has been created if that is necessary, or updated if that needs no request.
     pub(super) async fn find_or_create(&self, connection: &Connection) -> Result<Installed> {
         match self.find(connection).await? {
-            Some(found) if found.format == self.part.format || matches!(self.updates, Updates::OnRequest { .. }) => Ok(found),
+            Some(found)
+                if found.format == self.part.format || matches!(self.updates, Updates::OnRequest { .. }) =>
+            {
+                Ok(found)
+            }
             found => self.install(connection, found, self.limit).await,
         }
     }
@@ -128,7 +138,12 @@ impl Installation {
         self.check_rights(connection).await
     }
 
-    async fn install(&self, connection: &Connection, found: Option<Installed>, limit: Duration) -> Result<Installed> {
+    async fn install(
+        &self,
+        connection: &Connection,
+        found: Option<Installed>,
+        limit: Duration,
+    ) -> Result<Installed> {
         if found.is_none_or(|found| found.format < self.part.newest_table) {
             self.check_publications(connection).await?;
         }
@@ -155,7 +170,8 @@ impl Installation {
 
     /// Names the first right that the role lacks to write the part.
     pub(super) async fn check_rights(&self, connection: &Connection) -> Result<()> {
-        let [tables, sequences, functions] = ["TABLE", "SEQUENCE", "FUNCTION"].map(|kind| self.part.names_of(kind));
+        let [tables, sequences, functions] =
+            ["TABLE", "SEQUENCE", "FUNCTION"].map(|kind| self.part.names_of(kind));
         let lacking = self.read(connection, LACKING_RIGHTS, &[&tables, &sequences, &functions]).await?;
         let Some(row) = lacking.first() else { return Ok(()) };
         let (right, object): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);

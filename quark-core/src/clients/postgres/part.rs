@@ -40,7 +40,8 @@ impl PostgresPart {
     /// The same with statements that begin its transaction.
     pub(super) fn script_after(&self, settings: &str) -> String {
         let Self { name, schema, format, found_format, .. } = self;
-        let code = schema.split(CODE[0]).nth(1).and_then(|rest| rest.split(CODE[1]).next()).unwrap_or_default();
+        let code =
+            schema.split(CODE[0]).nth(1).and_then(|rest| rest.split(CODE[1]).next()).unwrap_or_default();
         let migration = self.migration.replace(CODE_IN_MIGRATION, code);
         format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED;

@@ -18,8 +18,8 @@ use super::MEMBERSHIP_PART;
 use super::pieces::PostgresPieces;
 use crate::clients::PostgresUrl;
 use crate::clients::postgres::{
-    Access, Cause, FromSql, Installation, Updates, Parameter, PostgresDatabase, PostgresError, PostgresHints,
-    PostgresLink, Row,
+    Access, Cause, FromSql, Installation, Parameter, PostgresDatabase, PostgresError, PostgresHints,
+    PostgresLink, Row, Updates,
 };
 use crate::hints::{Hint, Hints, Listener};
 use crate::membership::failure_detector::SiloRow;

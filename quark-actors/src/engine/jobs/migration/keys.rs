@@ -21,7 +21,11 @@ use crate::storage::{ActorKey, NEVER};
 const HAS_JOBS_AS_KEYS: Text = Text::const_new("quark.\njobs stand for keys");
 
 /// Converts a page of the store's keys.
-pub(super) async fn convert_page(link: &StoreLink, page: &[(ActorKey, StoredKey)], now: SystemTime) -> Result<()> {
+pub(super) async fn convert_page(
+    link: &StoreLink,
+    page: &[(ActorKey, StoredKey)],
+    now: SystemTime,
+) -> Result<()> {
     let (mut converted, mut left) = (Vec::new(), Vec::new());
     for (actor, old) in page.iter().filter(|(_, key)| !key.is_of_start()) {
         let Some(key) = ConvertedKey::of(actor, old, now) else { continue };
@@ -45,7 +49,11 @@ pub(super) async fn add_to_rows(link: &StoreLink, keys: Vec<ConvertedKey>, now: 
             Some((call, None)) if call.until >= key.row().until => return Ok(()),
             _ => key.row(),
         };
-        if row.until == SystemTime::UNIX_EPOCH || Some(&row) == stored.as_ref() { Ok(()) } else { write(link, actor, row).await }
+        if row.until == SystemTime::UNIX_EPOCH || Some(&row) == stored.as_ref() {
+            Ok(())
+        } else {
+            write(link, actor, row).await
+        }
     };
     try_join_all(Vec::from_iter(joined(keys).into_iter().map(add))).await.map(drop)
 }
@@ -66,7 +74,10 @@ pub(crate) fn keys_of_export(keys: Vec<(ActorKey, StoredKey)>) -> Vec<(ActorKey,
 fn joined(keys: Vec<ConvertedKey>) -> Vec<ConvertedKey> {
     let mut by_place = BTreeMap::<_, ConvertedKey>::new();
     for key in keys {
-        by_place.entry(key.place()).and_modify(|other| *other = other.clone().join(key.clone())).or_insert(key);
+        by_place
+            .entry(key.place())
+            .and_modify(|other| *other = other.clone().join(key.clone()))
+            .or_insert(key);
     }
     by_place.into_values().collect()
 }
@@ -88,7 +99,9 @@ pub(crate) async fn first_without_row(
     keyed: &KeyedStart<'_>,
     options: &OperationOptions,
 ) -> Result<Option<(Option<JobId>, Rows)>> {
-    let Some(id) = has_jobs_as_keys(link).await?.then(|| derived_id(start)).flatten() else { return Ok(None) };
+    let Some(id) = has_jobs_as_keys(link).await?.then(|| derived_id(start)).flatten() else {
+        return Ok(None);
+    };
     let (job, now) = (reads::load(link, &id).await?, link.now().await?.shown);
     let Some(first) = job.and_then(|job| job_as_key(&job, options.keep_keys, now)) else { return Ok(None) };
     keyed.check_repeats(&first).map(|()| Some((first.job, Rows::default())))

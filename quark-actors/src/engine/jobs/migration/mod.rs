@@ -129,7 +129,8 @@ async fn convert(link: &StoreLink, progress: &mut Progress) -> Result<()> {
     }
     // The conversion of one actor's jobs may send something to another in the old way.
     while convert_queues(link, now, progress).await? {}
-    let mut pages = JobPages::of(link, JobQuery::OfActors { actor_type: Text::default(), id_prefix: Text::default() });
+    let mut pages =
+        JobPages::of(link, JobQuery::OfActors { actor_type: Text::default(), id_prefix: Text::default() });
     while let Some(page) = pages.next(JOBS_AT_ONCE).await? {
         let jobs = try_join_all(Vec::from_iter(page.iter().map(|row| reads::load(link, &row.id)))).await?;
         convert_jobs(link, jobs.into_iter().flatten().collect(), now).await?;
@@ -143,10 +144,12 @@ async fn convert_queues(link: &StoreLink, now: SystemTime, progress: &mut Progre
     let (mut after, mut has_jobs) = (None, false);
     loop {
         let page = link.list_queues((0..PARTITIONS).collect(), after, PAGE).await?;
-        let (old, others): (Vec<_>, Vec<_>) = page.iter().partition(|listed| OldQueues::has(&listed.actor, &listed.queue));
+        let (old, others): (Vec<_>, Vec<_>) =
+            page.iter().partition(|listed| OldQueues::has(&listed.actor, &listed.queue));
         let actors = BTreeSet::from_iter(old.into_iter().map(|listed| listed.actor.clone()));
         has_jobs |= !actors.is_empty();
-        try_join_all(Vec::from_iter(actors.into_iter().map(|actor| old_queues::convert(link, actor)))).await?;
+        try_join_all(Vec::from_iter(actors.into_iter().map(|actor| old_queues::convert(link, actor))))
+            .await?;
         let others = others.into_iter().filter(|listed| listed.queue.has_messages());
         try_join_all(Vec::from_iter(others.map(|listed| convert_messages(link, listed, now)))).await?;
         progress.add("queues", page.len());
@@ -162,14 +165,22 @@ async fn convert_messages(link: &StoreLink, listed: &QueueSummary, now: SystemTi
         let mut bodies = Vec::new();
         for mut message in page {
             if convert_message(actor, &mut message, now) {
-                bodies.push(NewBody { actor: actor.clone(), queue: Some(queue.clone()), id: message.id, body: message.body.clone() });
+                bodies.push(NewBody {
+                    actor: actor.clone(),
+                    queue: Some(queue.clone()),
+                    id: message.id,
+                    body: message.body.clone(),
+                });
             }
             has_tasks |= QueuedMessage::new(actor.clone(), queue.clone(), message).body().is_task();
         }
         link.job_store()?.replace_bodies(bodies).await?;
     }
     // The turns of Quark 0.3.0 have started tasks by messages.
-    while has_tasks && queue.is_for_turns() && let Some(first) = link.first_message(actor.clone(), queue.clone()).await? {
+    while has_tasks
+        && queue.is_for_turns()
+        && let Some(first) = link.first_message(actor.clone(), queue.clone()).await?
+    {
         let first = QueuedMessage::new(actor.clone(), queue.clone(), first);
         has_tasks = first.body().is_task();
         if has_tasks {
@@ -180,7 +191,8 @@ async fn convert_messages(link: &StoreLink, listed: &QueueSummary, now: SystemTi
 }
 
 async fn convert_jobs(link: &StoreLink, jobs: Vec<StoredJob>, now: SystemTime) -> Result<()> {
-    let (mut held, mut bodies, mut expiries, mut has_job_as_key) = (Vec::new(), Vec::new(), Vec::new(), false);
+    let (mut held, mut bodies, mut expiries, mut has_job_as_key) =
+        (Vec::new(), Vec::new(), Vec::new(), false);
     for job in jobs {
         let (id, mut body) = (job.id(), job.body().clone());
         if body.method.is_empty() {

@@ -94,14 +94,19 @@ impl ConvertedKey {
     }
 
     pub(crate) fn row(&self) -> StoredKey {
-        StoredKey { name: self.name.clone(), until: self.until, body: self.first.body(StoredKey::GIVEN_TO_START) }
+        StoredKey {
+            name: self.name.clone(),
+            until: self.until,
+            body: self.first.body(StoredKey::GIVEN_TO_START),
+        }
     }
 }
 
 /// Gives the key that a job or a message holds today's form. Returns `None` if nothing has changed, and else what the body knows of
 /// the key, as a row that has ended.
 pub(crate) fn convert_body(id: &JobId, body: &mut Body, now: SystemTime) -> Option<ConvertedKey> {
-    let (held, kept) = body.key.as_deref().map(|key| (key.held(), key.kept())).filter(|(held, _)| !held.is_of_start())?;
+    let (held, kept) =
+        body.key.as_deref().map(|key| (key.held(), key.kept())).filter(|(held, _)| !held.is_of_start())?;
     let mut key = ConvertedKey::of(id.actor(), &held, now)?;
     // A later start may have replaced the arguments.
     if key.first.as_json == [0; 32] && body.if_exists() != IfExists::Replace && !body.arguments.is_empty() {

@@ -16,12 +16,12 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
+use crate::persist::rows::Rows;
 use crate::rules::jobs::portable::PortableJob;
 use crate::rules::jobs::progress::JobProgress;
 use crate::rules::jobs::record::JobRecord;
 use crate::rules::jobs::stored::StoredJob;
 use crate::rules::jobs::verdicts;
-use crate::persist::rows::Rows;
 use crate::rules::runs::history::History;
 use crate::rules::workflows::{Dismissal, Entries, Entry, EntryKind, JournalRows, StepPath};
 use crate::storage::commit::{Condition, RowChange};
