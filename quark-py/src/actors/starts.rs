@@ -50,8 +50,8 @@ pub(crate) fn id_before_commit(py: Python<'_>, start: StartFields<'_>) -> PyResu
 pub(crate) fn committed(py: Python<'_>, starts: Committed<'_>) -> PyResult<jobs::Starts> {
     let mut all = jobs::Starts::default();
     for ((message, key, has_handle), id) in starts {
-        let (letter, id) = (operations::letter(message, None)?, id.parse::<jobs::JobId>().or_raise(py)?);
-        all.add_committed(letter, key_of(key)?, id, has_handle).or_raise(py)?;
+        let (letter, id) = (operations::letter(message, None)?, id.parse::<JobId>().or_raise(py)?);
+        all.add_committed(letter, key_of(key)?, &id, has_handle).or_raise(py)?;
     }
     Ok(all)
 }
