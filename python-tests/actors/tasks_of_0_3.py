@@ -335,7 +335,9 @@ def sql_transaction(store):
     """Gives a connection on which Quark's SQL functions see the advanced clock. Nobody else sees that change."""
     ahead = round((quark.now().timestamp() - time.time()) * 1000)
     with psycopg.connect(store) as connection:
-        [real] = connection.execute("SELECT pg_get_functiondef('quark.now_1'::regproc)").fetchone()
+        # The releases that have written the kept stores have the second name.
+        clock = "coalesce(to_regproc('quark.now_ms'), to_regproc('quark.now_1'))"
+        [real] = connection.execute(f"SELECT pg_get_functiondef({clock})").fetchone()
         connection.execute(real.replace("SELECT ", f"SELECT {ahead} + ", 1))
         yield connection
         connection.execute(real)

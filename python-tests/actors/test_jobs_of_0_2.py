@@ -184,8 +184,7 @@ async def test_jobs_in_every_state_are_as_they_were_left_and_go_on_without_repea
 
     if kept != "export":
         error = await asyncio.to_thread(wrong, "jobs", "list", "--storage", storage, "--cluster", CLUSTER)
-        said = "the jobs have the format of Quark 0.2.0" if kept == "postgres" else "the store has format 1, and this"
-        assert said in error
+        assert f"the store has format {9 if kept == 'postgres' else 1}, and this" in error
     async with Cluster() as cluster:
         await asyncio.gather(*(convert(cluster, storage, name) for name in ("one", "another")))
     stored = [json.loads(line) for line in (await command("jobs", "list", "--json")).splitlines()]

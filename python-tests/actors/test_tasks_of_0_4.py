@@ -7,6 +7,7 @@ from datetime import timedelta
 import pytest
 
 import quark
+from boxes import Bystander
 from kept_stores import CLUSTER, LOADED, advance_to
 from quark.admin import Admin
 from support import LIMIT, until
@@ -63,6 +64,8 @@ async def test_signals_holds_orders_and_losers_stay_and_each_open_piece_runs_onc
     runs.clear()
     edited.update(EDITED)
     await advance_to(quark_cluster, WRITTEN + timedelta(hours=1))
+    async with quark_cluster.silo("updates", actors=[Bystander], storage=storage, cluster=CLUSTER):
+        pass
     await asyncio.to_thread(check_stored, admin, ids)
 
     async with quark_cluster.silo("today", **options) as silo:

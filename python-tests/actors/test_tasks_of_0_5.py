@@ -88,20 +88,3 @@ async def test_each_key_holds_on_each_way_and_each_open_piece_runs_once(quark_cl
             assert (job := await started.astart(*values)).id != ids[label]
             await job.result(LIMIT)
         assert runs == [(label, "plain") for label, *_ in failed]
-
-
-@pytest.mark.parametrize("kept", ["postgres"])
-async def test_a_transaction_starts_tasks_before_the_first_worker_has_updated_the_schema(quark_cluster, kept, storage):
-    label, _, started, values = next(one for one in keyed_in(kept) if one[1] == "in transaction")
-
-    def start():
-        with psycopg.connect(storage) as connection:
-            assert quark.sql.start(connection, started, *values) == ids_in(kept)[label]
-            return quark.sql.start_many(connection, [plain.prepare("new"), plain.using(context=CONTEXT).prepare("new")])
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("quark._sql.outbox._has_start", False)
-        patch.setattr("quark._sql.stand_in.current", lambda: None)
-        jobs = await asyncio.to_thread(start)
-    async with quark_cluster.silo("today", tasks=TASKS, storage=storage, cluster=CLUSTER):
-        assert [await plain.ajob(job).result(LIMIT) for job in jobs] == [{}, CONTEXT]

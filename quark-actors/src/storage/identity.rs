@@ -41,7 +41,7 @@ pub(super) fn check_format(found: u32, newest: u32) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "has the format {found} of a later release of Quark, and this one reads up to {newest}; update this program"
+        "the store has format {found}, and this release needs format {newest}; update this program"
     ))
 }
 
@@ -72,7 +72,7 @@ pub(super) fn new_store_id() -> String {
     format!("{:012x}{:020x}", to_millis(SystemTime::now()), fastrand::u128(..1 << 80))
 }
 
-/// Returns the time at which an id was created. Ids of Quark 0.1.0 are all random, and give a meaningless time.
+/// Returns the time at which an id was created. An id that is all random gives a meaningless time.
 pub(super) fn created(id: &str) -> Option<SystemTime> {
     i64::from_str_radix(id.get(..12)?, 16).ok().map(from_millis)
 }

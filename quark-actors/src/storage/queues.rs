@@ -63,7 +63,7 @@ const UNDOS: &str = "undos-";
 pub struct Queue(Text);
 
 impl Queue {
-    /// Where releases up to 0.2.0 have the jobs of an actor.
+    /// Where a store that is yet to be migrated has the jobs of an actor.
     pub const JOBS: Self = Self(Text::const_new("jobs"));
     /// The messages and jobs that were set aside.
     pub const ASIDE: Self = Self(Text::const_new("aside"));
@@ -72,7 +72,7 @@ impl Queue {
     /// The messages from the transactions of applications.
     pub const TRANSACTIONS: Self = Self(Text::const_new("transactions"));
 
-    /// What jobs tell a limit. In releases up to 0.2.0, also what the jobs of an actor are told.
+    /// What jobs tell a limit. Before a migration, also what the jobs of an actor are told.
     pub const EVENTS: Self = Self(Text::const_new("events"));
     /// Has a row for each job that is to be erased when it has ended.
     pub const ERASURES: Self = Self(Text::const_new("erasures"));
@@ -93,7 +93,7 @@ impl Queue {
         Self(format!("outside-{id}").into())
     }
 
-    /// The journal of a job in releases up to 0.2.0.
+    /// The journal of such a job.
     #[must_use]
     pub fn journal(job: MessageId) -> Self {
         Self(format!("{JOURNAL}{job}").into())
@@ -105,7 +105,7 @@ impl Queue {
         self.0.strip_prefix(JOURNAL)?.parse().ok()
     }
 
-    /// Holds the record of a job that has ended in such a release.
+    /// Holds the record of a job of that queue that has ended.
     #[must_use]
     pub fn record(job: MessageId) -> Self {
         Self(format!("{RECORD}{job}").into())
@@ -330,8 +330,7 @@ pub trait QueueStore: Send + Sync {
     /// [`Queue::ASIDE`]: by partition, then by due time, then in a stable order. `after` is the last row of the page before. A page
     /// that has fewer marks the end.
     ///
-    /// Queues that are not due are not read. Those that an earlier release has written may be missing until the store is
-    /// [maintained](super::commit::CommitStore::maintain).
+    /// Queues that are not due are not read.
     fn due_queues(
         &self,
         partitions: Vec<u16>,

@@ -24,7 +24,7 @@ async fn a_redis_that_deletes_states_is_refused() {
 async fn a_later_format_is_refused() {
     let server = Server::start(&[]).await;
     for (text, said) in [
-        ("4", "has the format 4 of a later release of Quark"),
+        ("4", "the store has format 4, and this release needs format 3"),
         ("x", "unreadable text in the key quark:store"),
     ] {
         server.tell(&format!("SET quark:store {text}")).await;

@@ -27,7 +27,7 @@ async fn files_that_cannot_be_used_are_refused_with_the_way_out() {
     std::fs::create_dir(file("folder")).unwrap();
     for (name, said) in [
         ("other", "is the database of another program; name a file of its own"),
-        ("newer", "has the format 4 of a later release of Quark, and this one reads up to 3; update"),
+        ("newer", "the store has format 4, and this release needs format 3; update"),
         ("text", "is no SQLite file; name another one"),
         ("folder", "cannot be opened; the folder"),
         ("missing/states.db", "must exist"),

@@ -101,7 +101,7 @@ impl Store {
         Jobs(quark_actors::jobs::Jobs::in_store(&self.0))
     }
 
-    /// Returns true if messages from transactions wait for a silo to take them in. A store of an earlier format has none.
+    /// Returns true if messages from transactions wait for a silo to take them in.
     fn has_intake(&self, py: Python<'_>) -> bool {
         let asked = self.0.commits().and_then(|store| Some(store.transactions()?.has_intake()));
         asked.is_some_and(|asked| Self::run(py, asked).unwrap_or(false))

@@ -11,7 +11,8 @@ use crate::rules::jobs::{JobId, PortableJob};
 /// Gives a job a row, and stores `last` with the commit that completes it. Returns false if the job has a row, or a condition of `last`
 /// does not hold.
 pub(crate) async fn restore(link: &StoreLink, id: &JobId, mut job: PortableJob, last: Rows) -> Result<bool> {
-    convert_body(id, job.body_mut(), link.now().await?.shown);
+    let (due, now) = (job.progress().next_run(), link.now().await?.shown);
+    migration::add_to_rows(link, Vec::from_iter(convert_body(id, job.body_mut(), due, now)), now).await?;
     if job.body_mut().is_own_key() {
         migration::note_job_as_key(link).await?;
     }

@@ -77,6 +77,10 @@ impl PortableJob {
         self.progress.history.began = None;
     }
 
+    pub(crate) fn progress(&self) -> &JobProgress {
+        &self.progress
+    }
+
     pub(crate) fn body_mut(&mut self) -> &mut Body {
         &mut self.body
     }

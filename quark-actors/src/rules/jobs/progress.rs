@@ -147,6 +147,11 @@ impl Pause {
 }
 
 impl JobProgress {
+    /// Returns the time at which a job goes on by itself; `None` if it has ended.
+    pub(crate) fn next_run(&self) -> Option<SystemTime> {
+        (!self.status().has_ended()).then(|| from_millis(self.wakes.unwrap_or_default()))
+    }
+
     /// The columns count, because a start and a retry write no note.
     pub(crate) fn of(state: &JobState) -> Self {
         let note = Self::decode(state.note.clone()).unwrap_or_default();

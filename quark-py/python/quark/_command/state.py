@@ -157,10 +157,9 @@ def _export(options: Options, store: _quark.Store) -> None:
 
 
 def _warn_of_jobs(options: Options) -> None:
-    with contextlib.suppress(QuarkError):  # The store may have an earlier format.
-        if any(stores.admin(options).jobs(options.words[0], id=options.words[1])):
-            hint = " ".join(["quark forget", *options.words])
-            output.warn(f"the actor's jobs stay, with their arguments and results (hint: {hint})")
+    if any(stores.admin(options).jobs(options.words[0], id=options.words[1])):
+        hint = " ".join(["quark forget", *options.words])
+        output.warn(f"the actor's jobs stay, with their arguments and results (hint: {hint})")
 
 
 def _has_messages(options: Options, store: _quark.Store) -> bool:

@@ -91,7 +91,7 @@ class Signal:
         return Statement(f"SELECT quark.signal_task({{}}, {{}}, {{}}, {_OPTIONS})", values)
 
     def hurry(self, is_awaited: bool = False) -> Any:
-        """After the commit: passes it on to its job. Silos do so too, but later, and those of 0.3.0 never."""
+        """After the commit: passes it on to its job. Silos do so too, but later."""
 
         def ask(bridge: Any) -> Any:
             return self._jobs().take_in_signals(bridge, *self._to[:2])

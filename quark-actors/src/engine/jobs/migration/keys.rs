@@ -39,7 +39,7 @@ pub(super) async fn convert_page(
 }
 
 /// Joins keys with the rows that the store has in their places.
-pub(super) async fn add_to_rows(link: &StoreLink, keys: Vec<ConvertedKey>, now: SystemTime) -> Result<()> {
+pub(crate) async fn add_to_rows(link: &StoreLink, keys: Vec<ConvertedKey>, now: SystemTime) -> Result<()> {
     let add = async |key: ConvertedKey| {
         let (actor, name) = key.place();
         let stored = link.load_key(actor.clone(), name).await?;

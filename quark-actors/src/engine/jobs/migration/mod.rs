@@ -18,7 +18,7 @@ use futures_util::future::try_join_all;
 use quark_core::{Error, ErrorKind, Lookout, Result, Text};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::keys::{first_without_row, has_jobs_as_keys, keys_of_export, note_job_as_key};
+pub(crate) use self::keys::{add_to_rows, first_without_row, has_jobs_as_keys, keys_of_export, note_job_as_key};
 use super::{lines, order, reads};
 use crate::engine::controls::CONTROLS;
 use crate::engine::wakeup::Wake;
@@ -199,7 +199,7 @@ async fn convert_jobs(link: &StoreLink, jobs: Vec<StoredJob>, now: SystemTime) -
             tracing::error!(target: quark_core::HANDLER, %id,
                 "a job is damaged in the store, and cannot be converted; restore it from a backup, or remove it with `quark jobs forget`");
         }
-        if let Some(key) = convert_body(id, &mut body, now) {
+        if let Some(key) = convert_body(id, &mut body, job.progress().next_run(), now) {
             held.push(key);
             let body = body.new_job(job.row().start.clone(), None).body;
             bodies.push(NewBody { actor: id.actor().clone(), queue: None, id: id.message(), body });
@@ -213,7 +213,7 @@ async fn convert_jobs(link: &StoreLink, jobs: Vec<StoredJob>, now: SystemTime) -
     if has_job_as_key {
         note_job_as_key(link).await?;
     }
-    keys::add_to_rows(link, held, now).await?;
+    add_to_rows(link, held, now).await?;
     try_join_all(expiries).await?;
     link.job_store()?.replace_bodies(bodies).await
 }

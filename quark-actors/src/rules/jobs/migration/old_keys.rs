@@ -103,8 +103,8 @@ impl ConvertedKey {
 }
 
 /// Gives the key that a job or a message holds today's form. Returns `None` if nothing has changed, and else what the body knows of
-/// the key, as a row that has ended.
-pub(crate) fn convert_body(id: &JobId, body: &mut Body, now: SystemTime) -> Option<ConvertedKey> {
+/// the key. That row has ended, unless it stays on another actor for a job that is `due` yet.
+pub(crate) fn convert_body(id: &JobId, body: &mut Body, due: Option<SystemTime>, now: SystemTime) -> Option<ConvertedKey> {
     let (held, kept) =
         body.key.as_deref().map(|key| (key.held(), key.kept())).filter(|(held, _)| !held.is_of_start())?;
     let mut key = ConvertedKey::of(id.actor(), &held, now)?;
@@ -116,6 +116,7 @@ pub(crate) fn convert_body(id: &JobId, body: &mut Body, now: SystemTime) -> Opti
     if key.receiver == *id.actor() {
         body.key = Some(StartKey::new(&StoredKey { until: now + kept, ..key.row() }, now).into());
     } else {
+        key.until = due.map_or(key.until, |due| if due < *NEVER { due.max(now) + kept } else { now + kept });
         body.key = None;
         body.terms.get_or_insert_default().is_own_key = true;
     }
@@ -125,7 +126,7 @@ pub(crate) fn convert_body(id: &JobId, body: &mut Body, now: SystemTime) -> Opti
 /// The same for a message in a queue. Returns true if it has changed.
 pub(crate) fn convert_message(to: &ActorKey, message: &mut StoredMessage, now: SystemTime) -> bool {
     let Ok(mut body) = Body::decode(message.body.clone()) else { return false };
-    let has_changed = convert_body(&JobId::new(to.clone(), message.id), &mut body, now).is_some();
+    let has_changed = convert_body(&JobId::new(to.clone(), message.id), &mut body, None, now).is_some();
     if has_changed {
         message.body = body.encode_to_vec().into();
     }
