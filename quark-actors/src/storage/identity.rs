@@ -40,9 +40,7 @@ pub(super) fn check_format(found: u32, newest: u32) -> Result<(), String> {
     if found <= newest {
         return Ok(());
     }
-    Err(format!(
-        "the store has format {found}, and this release needs format {newest}; update this program"
-    ))
+    Err(format!("the store has format {found}, and this release needs format {newest}; update this program"))
 }
 
 /// The error of an operation on a store that no worker has updated yet.

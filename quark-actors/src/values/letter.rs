@@ -80,6 +80,11 @@ impl Letter {
         Self { lacks_id: true, ..letter }.with_terms(|terms| terms.is_task = true)
     }
 
+    /// Returns its actor, its method, and the encoding of its arguments.
+    pub(crate) fn receiver(&self) -> (&ActorKey, &str, &str) {
+        (&self.to, &self.method, &self.encoding)
+    }
+
     /// Gives a task an id. The jobs of one task and id run one at a time, in order.
     pub fn id(mut self, id: impl Into<Text>) -> Self {
         (self.to.actor_id, self.lacks_id) = (id.into(), false);
@@ -445,8 +450,8 @@ impl Body {
         self.is_tracked || self.terms.is_some()
     }
 
-    /// Returns true if the caller has chosen the id of its task, so that other jobs may have that too. For a job of an earlier release,
-    /// only the form of the id can tell.
+    /// Returns true if the caller has chosen the id of its task, so that other jobs may have that too. If its stored terms lack
+    /// that mark, only the form of the id can tell.
     pub(crate) fn has_chosen_id(&self, task: &ActorKey) -> bool {
         self.terms.as_ref().is_some_and(|terms| terms.has_chosen_id) || !may_be_made(&task.actor_id)
     }
@@ -625,7 +630,10 @@ impl From<StoredError> for Error {
     fn from(stored: StoredError) -> Self {
         let error =
             Self::new(ErrorKind::from_number(stored.code).unwrap_or(ErrorKind::Protocol), stored.message);
-        let reason = Reason::from_number(stored.reason).or_else(|| Reason::of_earlier_release(&error));
+        // A stored verdict of a job's timeout may have no reason, and is then known only by its message.
+        let is_timeout = error.kind() == ErrorKind::Cancelled
+            && error.message().starts_with("was cancelled, because it has not ended within timeout=");
+        let reason = Reason::from_number(stored.reason).or(is_timeout.then_some(Reason::JobTimeout));
         error
             .with_reason(reason)
             .with_data(stored.data)

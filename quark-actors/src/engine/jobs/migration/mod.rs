@@ -18,7 +18,9 @@ use futures_util::future::try_join_all;
 use quark_core::{Error, ErrorKind, Lookout, Result, Text};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::keys::{add_to_rows, first_without_row, has_jobs_as_keys, keys_of_export, note_job_as_key};
+pub(crate) use self::keys::{
+    add_to_rows, first_without_row, has_jobs_as_keys, keys_of_export, note_job_as_key,
+};
 use super::{lines, order, reads};
 use crate::engine::controls::CONTROLS;
 use crate::engine::wakeup::Wake;

@@ -104,7 +104,12 @@ impl ConvertedKey {
 
 /// Gives the key that a job or a message holds today's form. Returns `None` if nothing has changed, and else what the body knows of
 /// the key. That row has ended, unless it stays on another actor for a job that is `due` yet.
-pub(crate) fn convert_body(id: &JobId, body: &mut Body, due: Option<SystemTime>, now: SystemTime) -> Option<ConvertedKey> {
+pub(crate) fn convert_body(
+    id: &JobId,
+    body: &mut Body,
+    due: Option<SystemTime>,
+    now: SystemTime,
+) -> Option<ConvertedKey> {
     let (held, kept) =
         body.key.as_deref().map(|key| (key.held(), key.kept())).filter(|(held, _)| !held.is_of_start())?;
     let mut key = ConvertedKey::of(id.actor(), &held, now)?;
