@@ -196,7 +196,7 @@ async def test_an_export_and_a_retry_keep_the_progress_and_forget_erases_it(silo
         assert not any(b"page 4711".hex().upper() in line for line in file.iterdump())
 
 
-async def test_a_failure_hook_reads_the_arguments_beside_the_released_tuple(silo):
+async def test_a_failure_hook_reads_the_arguments_beside_the_tuple(silo):
     infos = asyncio.Queue()
 
     @quark.task

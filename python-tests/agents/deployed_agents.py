@@ -169,7 +169,7 @@ async def shop(request, monkeypatch):
 
 @pytest.fixture(params=[True, False], ids=["begun today", "begun by 0.2"])
 def begin(request, shop):
-    """Returns a context in which the job begins; in one variant without the decisions that Quark 0.2 did not store."""
+    """Returns a context in which the job begins; in one variant without stored decisions."""
     note_on, patch = _steps.note_on, pytest.MonkeyPatch()
 
     async def store_nothing(*_):

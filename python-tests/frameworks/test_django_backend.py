@@ -73,7 +73,7 @@ assert found.enqueued_at <= found.started_at <= found.finished_at
 
 from quark.admin import Admin
 [job] = Admin().jobs("shop.tasks.add")
-assert (add.get_result(job.id).id, add.get_result(job.id).return_value) == (job.id, [3, 1])  # As 0.4.0 gave them out.
+assert (add.get_result(job.id).id, add.get_result(job.id).return_value) == (job.id, [3, 1])
 
 with contextlib.suppress(KeyError), transaction.atomic():
     lost = add.enqueue(0)

@@ -1,7 +1,6 @@
 """The classes of errors, and their pickles."""
 
 import pickle
-import pickletools
 
 import pytest
 import quark
@@ -25,17 +24,11 @@ def test_every_error_code_has_its_own_class():
 
 
 @pytest.mark.parametrize(
-    "value, names",
-    [
-        (quark.ConflictError("why"), {"quark._errors._restore", "quark.ConflictError"}),
-        (quark.ActorError(left=2), {"quark._actor_errors._restore", "quark.ActorError"}),
-        (Metric("m", "histogram", "s", "", [({}, Durations((1,), 0.5))]), {"quark._metrics.Metric", "quark._metrics.Durations"}),
-    ],
+    "value",
+    [quark.ConflictError("why"), quark.ActorError(left=2), Metric("m", "histogram", "s", "", [({}, Durations((1,), 0.5))])],
 )
-def test_pickles_use_the_names_that_every_version_knows(value: object, names: "set[str]"):
-    data = pickle.dumps(value, 2)
-    assert {name.replace(" ", ".") for step, name, _ in pickletools.genops(data) if step.name == "GLOBAL"} == names
-    ends_well(f"import pickle; assert repr(pickle.loads({data!r})) == {repr(value)!r}")
+def test_another_process_loads_a_pickle(value: object):
+    ends_well(f"import pickle; assert repr(pickle.loads({pickle.dumps(value)!r})) == {repr(value)!r}")
 
 
 @pytest.mark.parametrize(
@@ -52,10 +45,3 @@ def test_pickles_use_the_names_that_every_version_knows(value: object, names: "s
 def test_type_and_text_of_a_handlers_exception_are_available(message, kind, text):
     error = pickle.loads(pickle.dumps(quark.HandlerFailedError(message)))
     assert (error.exception_type, error.exception_text) == (kind, text)
-
-
-@pytest.mark.parametrize("module, name", [("jobs", "JobInfo"), ("jobs", "StepInfo"), ("step_levels", "CurrentStep")])
-def test_pickles_of_jobs_pass_between_versions(module: str, name: str):
-    released = f"cquark._actors.{module}\n{name}\n.".encode()
-    ends_well(f"import pickle; loaded = pickle.loads({released!r}); import quark; assert loaded is quark.{name}")
-    ends_well(f"import pickle; from quark._workflows.{module} import {name}; assert pickle.dumps({name}, 0).startswith(b'cquark\\n')")

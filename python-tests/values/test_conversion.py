@@ -229,8 +229,8 @@ def branches():
 
 
 LOGIN = Login(password="a long secret", note="x")
-#: Values of types that earlier releases take, too.
-RELEASED = [
+#: Values of types that msgspec and pydantic take by themselves.
+PLAIN_VALUES = [
     (List[Event], [Event("a"), Paid("b", 5), Left("c")]),
     (Meeting, Meeting([BERLIN, BERLIN.replace(month=10, day=25, hour=2, fold=1), BERLIN.replace(year=1800)])),
     (Votes, Votes(defaultdict(Counter, a=Counter("aab")))),
@@ -244,7 +244,7 @@ RELEASED = [
     (Dict[int, Tuple[Decimal, Size]], {1: (Decimal("1.10"), Size.LARGE)}),
     (Dict[str, Any], {"a": [1, 2.5, None], "$quark": {"class": "x"}}),
 ]
-VALUES = RELEASED + [
+VALUES = PLAIN_VALUES + [
     (List[Union[Paid, Left, Price]], [Left(), Paid(), Price(1)]),
     (List[Annotated[Union[Added, Removed], Field(discriminator="kind")]], [Removed(), Added()]),
     (List[Union[str, Path, dt.date, int, None]], ["2026-01-01", Path("a"), dt.date(2026, 1, 1), 1, None]),
@@ -297,16 +297,16 @@ def test_a_value_comes_back_the_same(annotation, value, encoding):
 
 
 @ENCODINGS
-@pytest.mark.parametrize("annotation, value", RELEASED, ids=range(len(RELEASED)))
-def test_earlier_releases_and_this_one_read_each_others_states(annotation, value, encoding):
+@pytest.mark.parametrize("annotation, value", PLAIN_VALUES, ids=range(len(PLAIN_VALUES)))
+def test_plain_msgspec_and_quark_read_each_others_states(annotation, value, encoding):
     module, state = getattr(msgspec, encoding), State(holder(annotation, encoding))
-    earlier = functools.partial(
+    plain = functools.partial(
         module.decode, type=annotation, dec_hook=lambda kind, plain: kind.model_validate_json(msgspec.json.encode(plain))
     )
-    earlier(state.changed(value, None))
-    if annotation not in (Login, Account, Private):  # Earlier releases could not read these from themselves.
+    plain(state.changed(value, None))
+    if annotation not in (Login, Account, Private):  # Plain msgspec cannot read these as it has written them.
         stored = module.encode(value, enc_hook=lambda model: model.model_dump(mode="json", by_alias=True))
-        assert state.read(stored)[0] == earlier(stored)
+        assert state.read(stored)[0] == plain(stored)
 
 
 @ENCODINGS

@@ -49,7 +49,7 @@ pub fn flush() {
     }
 }
 
-/// Says that something has changed. Processes of several releases exchange it, so its text is frozen.
+/// Says that something has changed. Processes exchange it as a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hint {
     topic: u32,

@@ -424,7 +424,7 @@ impl JobHandle {
     }
 
     /// Returns its [info](Self::info), and the encoding and the bytes of its arguments. Those are missing if they do not fit into an
-    /// answer, or if an earlier release has not kept or sent them. Not a stable interface.
+    /// answer, or if the store has not kept them. Not a stable interface.
     #[doc(hidden)]
     pub async fn info_with_arguments(&self) -> Result<(JobInfo, Option<(String, Bytes)>)> {
         let question = Question { wants_arguments: true, ..self.question(Topic::Status) };

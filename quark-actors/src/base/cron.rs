@@ -12,8 +12,6 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use quark_core::{Error, Result, Text};
 
 /// Begins the stored method of a reminder that follows a cron text: `quark.cron;0 3 * * *;Europe/Berlin;close`. This form is frozen.
-///
-/// Quark 0.1 finds no such method, so it keeps the reminder and tries again, until the actor is on a later silo.
 const MARK: &str = "quark.cron;";
 
 /// The most bytes of a cron expression. One that lists each second, minute, hour, day and month has about half.
@@ -44,7 +42,7 @@ impl Cron {
         Self::of_any_length(text, zone)
     }
 
-    /// Earlier releases have stored expressions without a limit.
+    /// A stored expression may be longer than the limit for new ones.
     fn of_any_length(text: &str, zone: &str) -> Result<Self> {
         let parse = |rule| {
             let parser = CronParser::builder().year(Year::Disallowed).fixed_time_rule(rule).build();

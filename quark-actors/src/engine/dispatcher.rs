@@ -23,7 +23,6 @@ use super::messages::due_queues;
 use super::runs::active_rounds::ActiveRounds;
 use super::runs::courier::Courier;
 use super::runs::holders::{Answer, Question};
-use super::runs::old_workers::OldWorkers;
 use super::runs::round::Round;
 use super::runs::rounds::{Kind, Next, Rounds, Source};
 use super::runs::strangers::Strangers;
@@ -592,8 +591,7 @@ impl Dispatcher {
     pub(crate) fn problem(&self) -> Option<String> {
         let caller = self.context.caller()?;
         let clash = self.clash.problem(caller, self.context.name());
-        let old_worker = OldWorkers::problem(caller, self.context.name());
-        Strangers::of(caller).problem().or(clash).or(old_worker).or_else(|| self.standstill())
+        Strangers::of(caller).problem().or(clash).or_else(|| self.standstill())
     }
 
     fn standstill(&self) -> Option<String> {

@@ -27,7 +27,7 @@ use super::jobs::expiries::ExpiryWatch;
 use super::jobs::start_writer::StartWriter;
 use super::limits::keeper;
 use super::messages::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL, horizon};
-use super::messages::intake::{self, ENQUEUE, MESSAGES, SCHEDULE, START, partition_id};
+use super::messages::intake::{self, ENQUEUE, MESSAGES, partition_id};
 use super::messages::{admission, census};
 use super::reminders::calls::{CompletedCall, ReminderCalls};
 use super::reminders::due::DueReminders;
@@ -275,7 +275,7 @@ impl Handler for ScannerHandler {
                 runtime.spawn(async move { shared.queues.job_census().refresh(&caller, &shared.link).await });
                 drop(request.reply(Bytes::new()));
             }
-            (ENQUEUE | START | SCHEDULE | ASK, Some((caller, runtime))) if self.is_for_messages => {
+            (ENQUEUE | ASK, Some((caller, runtime))) if self.is_for_messages => {
                 let caller = caller.clone();
                 runtime.spawn(async move {
                     match shared.stand_in(&caller, &request).await {
@@ -283,6 +283,9 @@ impl Handler for ScannerHandler {
                         Err(error) => request.refuse(error),
                     }
                 });
+            }
+            (ENQUEUE | ASK, None) => {
+                request.refuse(Error::new(ErrorKind::NoSilo, "the silo that reads the store has not started yet"));
             }
             (method, _) => {
                 let error = Error::invalid("method", method, "is unknown to this version");

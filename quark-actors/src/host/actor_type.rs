@@ -144,9 +144,7 @@ impl<H: Host> ActorType<H> {
         let reply: Bytes = match request.method_name() {
             wire::RUN => return hosted.run_remote_turn(request),
             wire::SAVE => return crate::host::save_remote_turn(directory.find(request.actor_id()), request),
-            intake::ENQUEUE | intake::START | intake::SCHEDULE => {
-                return context.spawn(take_in(directory.clone(), request));
-            }
+            intake::ENQUEUE => return context.spawn(take_in(directory.clone(), request)),
             book::ASK => {
                 return context.spawn(job_requests::answer(hosted.dispatcher().clone(), request));
             }

@@ -51,8 +51,6 @@ pub use self::starter::Starter;
 pub use self::step::{Next, Report, Step};
 pub use self::step_plan::{IfPast, StepKind, StepPlan};
 pub use self::steps::Steps;
-// Released names of the same type.
-pub use self::assignment::{HostAssignment as HostTask, HostAssignment as Job};
 #[doc(hidden)]
 pub use self::task_threads::{Occupant, TaskThreads};
 #[doc(hidden)]

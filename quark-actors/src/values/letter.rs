@@ -435,8 +435,8 @@ impl Body {
         self.terms.as_ref().is_some_and(|terms| terms.is_task)
     }
 
-    /// Returns true if the caller has chosen the id of its task, so that other jobs may have that too. For a job of an earlier release,
-    /// only the form of the id can tell.
+    /// Returns true if the caller has chosen the id of its task, so that other jobs may have that too. If its stored terms lack
+    /// that mark, only the form of the id can tell.
     pub(crate) fn has_chosen_id(&self, task: &ActorKey) -> bool {
         self.terms.as_ref().is_some_and(|terms| terms.has_chosen_id) || !may_be_made(&task.actor_id)
     }
@@ -615,7 +615,10 @@ impl From<StoredError> for Error {
     fn from(stored: StoredError) -> Self {
         let error =
             Self::new(ErrorKind::from_number(stored.code).unwrap_or(ErrorKind::Protocol), stored.message);
-        let reason = Reason::from_number(stored.reason).or_else(|| Reason::of_earlier_release(&error));
+        // A stored verdict of a job's timeout may have no reason, and is then known only by its message.
+        let is_timeout = error.kind() == ErrorKind::Cancelled
+            && error.message().starts_with("was cancelled, because it has not ended within timeout=");
+        let reason = Reason::from_number(stored.reason).or(is_timeout.then_some(Reason::JobTimeout));
         error
             .with_reason(reason)
             .with_data(stored.data)

@@ -18,7 +18,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 /// The beginning of the year 10000, in Unix time.
 const END_OF_DATES: Duration = Duration::from_secs(253_402_300_800);
-/// The stored interval of a reminder that follows a cron text. It tells Quark 0.1 that the reminder repeats.
+/// The stored interval of a reminder that follows a cron text. It marks the reminder as one that repeats.
 const CRON_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The missed times of a cron text are counted one by one, up to this number.
 const MAX_MISSED: usize = 10_000;
@@ -176,7 +176,7 @@ pub(crate) struct RemoteReminder {
     /// As it is stored.
     pub(crate) method: Text,
     pub(crate) arguments: Bytes,
-    /// Quark 0.1 reads this in place of a time or a cron text.
+    /// The delay of a reminder that has neither a time nor a cron expression.
     pub(crate) after: Duration,
     pub(crate) at: Option<SystemTime>,
     pub(crate) every: Option<Duration>,
@@ -245,9 +245,11 @@ impl ReminderOp {
     /// Returns the reminder that a turn sets, for the actor's silo; `None` if it cancels one.
     pub(crate) fn into_remote(self) -> Option<RemoteReminder> {
         let Self::Set(new) = self else { return None };
-        let now = SystemTime::now();
-        let after = new.due(now, Instant::now()).duration_since(now).unwrap_or_default();
-        let at = if let First::At(time) = new.first { Some(time) } else { None };
+        let (after, at) = match new.first {
+            First::After(delay) => (delay.saturating_sub(new.requested_at.elapsed()), None),
+            First::At(time) => (Duration::ZERO, Some(time)),
+            First::Cron(_) => (Duration::ZERO, None),
+        };
         Some(RemoteReminder { method: new.method, arguments: new.arguments, after, at, every: new.every })
     }
 

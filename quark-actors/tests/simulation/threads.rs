@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_actors::host::{self, Host, Job, Options, TurnChanges};
+use quark_actors::host::{self, Host, HostAssignment, Options, TurnChanges};
 use quark_actors::messages::{self, Letter, OperationOptions};
 use quark_actors::{ActorType, Caller, Error, Payload, SiloBuilder};
 
@@ -41,7 +41,7 @@ impl Threads {
         drop(messages::enqueue(caller, letter).idempotency_key(id.to_string()).timeout(millis(5_000)).await);
     }
 
-    async fn work(run: Arc<Run>, silo: SiloId, mut job: Job<Self>) -> Option<Job<Self>> {
+    async fn work(run: Arc<Run>, silo: SiloId, mut job: HostAssignment<Self>) -> Option<HostAssignment<Self>> {
         let mut request = match job.take_work()? {
             host::Work::Start => return job.started((), TurnChanges::default()),
             host::Work::Interleaved(request) => request,
@@ -70,7 +70,7 @@ impl Host for Threads {
     type Object = ();
     type Ticket = ();
 
-    fn run(&self, job: Job<Self>) {
+    fn run(&self, job: HostAssignment<Self>) {
         let work = Self::work(self.run.clone(), self.silo, job);
         tokio::spawn(async move {
             if let Some(next) = work.await {

@@ -252,7 +252,7 @@ impl PartStream {
             }
             let opened = opened.ok_or_else(|| {
                 let message =
-                    "the answer came in one piece: its silo runs a version of Quark that knows no parts";
+                    "the answer came in one piece: its silo is a plain gRPC peer, which knows no parts";
                 Error::new(ErrorKind::Protocol, message)
             })?;
             if let Some(source) = RemoteStream::new(&self.caller, &opened)? {

@@ -27,7 +27,7 @@ pub(super) struct ActorReport {
     next_owners: Vec<String>,
     /// The owner's description of the actor; `None` if the actor is not live there.
     live: Option<Box<RawValue>>,
-    /// What it does, what waits for it, and its state; null if a handler serves the type, or an earlier version.
+    /// What it does, what waits for it, and its state; null if a handler serves the type.
     details: Value,
     /// False if states, stacks and the values in errors are left out.
     has_values: bool,

@@ -13,7 +13,6 @@ use crate::routing::router::Router;
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::SILO;
 use crate::types::endpoint::Endpoint;
-use crate::types::error::ErrorKind;
 use crate::types::names::SiloId;
 
 /// The time limit of an attempt to reach the silo.
@@ -78,8 +77,6 @@ async fn ask_other(caller: &Caller, endpoint: &Endpoint, round: usize) -> Option
     let call = caller.call((TYPE, other.as_str()), DIAL_METHOD, endpoint.to_string());
     match call.to_silo(other.clone()).timeout(2 * DIAL_TIMEOUT).await {
         Ok(answer) => Some((other, answer == REACHED)),
-        // An earlier version cannot tell.
-        Err(error) if error.kind() == ErrorKind::InvalidArgument => Some((other, true)),
         Err(_) => None,
     }
 }

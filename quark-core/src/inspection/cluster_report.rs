@@ -103,7 +103,7 @@ pub(super) struct SiloSummary {
     /// Other silos, or whoever asks, reach it through the database.
     pub(super) through_database: bool,
     pub(super) zone: Option<String>,
-    /// `None` for an older silo, which neither announces its version nor answers status requests.
+    /// `None` for a silo that announces none, such as an original silo or an entry of a static list.
     pub(super) version: Option<String>,
     /// `joining`, `active`, `draining` or `leaving`.
     pub(super) status: &'static str,

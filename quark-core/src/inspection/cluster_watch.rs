@@ -22,7 +22,6 @@ use crate::caller::Caller;
 use crate::membership::View;
 use crate::metrics::QueueBacklog;
 use crate::routing::router::Router;
-use crate::telemetry::failures::Failing;
 use crate::types::error::{Result, not_running};
 use crate::types::health::Health;
 use crate::types::names::SiloId;
@@ -138,8 +137,7 @@ impl LastPoll {
                     if answer.uptime >= WARM_UP {
                         add_methods(&mut recent, &row.id, &answer.baseline, &answer.counts, 1.0);
                     }
-                    let own = answer.failing.take().unwrap_or_else(|| failing_methods(&intervals, &row.id));
-                    failing.extend(own.into_iter().map(|one| (row.id.clone(), one)));
+                    failing.extend(answer.failing.drain(..).map(|one| (row.id.clone(), one)));
                     row = row.with_report(&answer, all.rate());
                     add_actors_and_events(&mut report, &row.id, &answer);
                     for (actor_type, backlog) in &answer.messages {
@@ -254,25 +252,6 @@ fn mean_wait_ms(before: &Counts, now: &Counts, method: &str) -> f64 {
     let (started, waited) = find(now).unwrap_or_default();
     let (started_before, waited_before) = find(before).unwrap_or_default();
     1000.0 * (waited - waited_before).max(0.0) / started.saturating_sub(started_before).max(1) as f64
-}
-
-/// Returns the failures since the last poll, for a silo of a version that does not tell what fails at the moment.
-fn failing_methods(intervals: &StatsByMethod, silo: &str) -> Vec<Failing> {
-    let failing = intervals.iter().filter_map(|(name, silos)| {
-        let interval = silos.get(silo)?;
-        let (code, _) = interval.failed.iter().max_by_key(|(_, count)| **count)?;
-        let (actor_type, method) = name.split_once('/').unwrap_or_default();
-        Some(Failing {
-            activity: "call".to_owned(),
-            actor_type: actor_type.to_owned(),
-            method: method.to_owned(),
-            failed: interval.failed.values().sum(),
-            others: interval.answered(),
-            error: code.clone(),
-            ..Failing::default()
-        })
-    });
-    failing.collect()
 }
 
 fn type_summaries<'a>(

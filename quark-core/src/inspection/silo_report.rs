@@ -47,8 +47,8 @@ pub(super) struct SiloReport {
     pub(super) baseline: Counts,
     /// The last minutes, the newest first.
     pub(super) history: Vec<Sample>,
-    /// What fails at the moment; `None` from earlier versions.
-    pub(super) failing: Option<Vec<Failing>>,
+    /// What fails at the moment.
+    pub(super) failing: Vec<Failing>,
     pub(super) busy_actors: Vec<BusyActor>,
     pub(super) events: Vec<EventReport>,
     /// The stored messages in the partitions that the silo reads, by actor type.
@@ -198,7 +198,7 @@ impl SiloReport {
             counts: Counts::of(router),
             baseline: history.baseline().clone(),
             history: history.samples(),
-            failing: Some(failing(router)),
+            failing: failing(router),
             busy_actors: busy_actors.collect(),
             events: events.collect(),
             messages: handlers().flat_map(|(_, entry)| entry.handler.backlogs()).collect(),

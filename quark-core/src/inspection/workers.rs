@@ -69,7 +69,7 @@ struct WorkerSummary {
     queues: BTreeSet<String>,
     /// It was told none, so it also takes any queue that a start names.
     takes_all: bool,
-    /// These four are `None` for a worker that does not answer, and for one of 0.4.0 or earlier.
+    /// These four are `None` for a worker that does not answer.
     pool: Option<String>,
     slots: Option<usize>,
     busy: Option<usize>,

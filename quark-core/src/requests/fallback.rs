@@ -1,7 +1,8 @@
 //! Decides what a fallback handler never gets: Quark's own requests, and calls with a key. Such a handler is on the ring of each type
 //! that no silo runs as actors, so it would otherwise answer for actors whose silos are down.
 //!
-//! The receiver applies the rule because senders of 0.5 do not, and the sender because receivers of 0.5 do not.
+//! The sender applies the rule, so that its call fails with `NO_SILO` as it would without such a handler. The receiver applies it too, because
+//! a sender with a static list does not know what a silo runs.
 
 use crate::silo_info::SiloInfo;
 use crate::types::call_key::CallKey;

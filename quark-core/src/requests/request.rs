@@ -402,7 +402,7 @@ impl Request {
 
     /// Returns the request to the silo or client that made it, because this silo does not own the actor. The request
     /// must not have had any effect. Until the deadline, the caller resends it to the actor's owner in the caller's
-    /// newest view. One-way requests and requests from older versions of Quark are forwarded to the owner instead.
+    /// newest view. One-way requests and requests from plain gRPC peers are forwarded to the owner instead.
     ///
     /// Has no effect in an async handler, whose result is always the answer. Use
     /// [`SiloBuilder::raw_handler`](crate::SiloBuilder::raw_handler).

@@ -14,7 +14,7 @@ use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::backoff::Backoff;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::Envelope;
-use crate::types::error::{Delivered, Error, ErrorKind, Reason, Result, not_running};
+use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
@@ -138,22 +138,12 @@ async fn attempt(router: &Router, request: Result<Box<Envelope>>, left: Duration
         .call(request?, Some(left))
         .await
         .and_then(|mut response| response.take_result())
-        .map_err(explain_old_silo)
 }
 
 pub(crate) fn key_for_handler(actor_type: &str) -> Error {
     let problem =
         "has a handler, and only actors take calls with a key; a static list names no actors to a client";
     Error::invalid("actor_type", actor_type, problem)
-}
-
-/// Rewords the error with which a silo that knows no keys refuses the encoding.
-fn explain_old_silo(error: Error) -> Error {
-    if Reason::of_earlier_release(&error) == Some(Reason::KeysUnsupported) {
-        let message = "the actor's silo runs a version of Quark that takes no calls with a key; update it";
-        return Error::new(ErrorKind::Incompatible, message);
-    }
-    error
 }
 
 /// A call with a key that reports to a callback.
@@ -192,7 +182,7 @@ impl KeyedCall {
         let this = Arc::new(Self { done: Mutex::new(Some(done)), cancelled: Notify::new() });
         let (running, context, left) = (Running(this.clone()), inherited_context::current(), attempts.left);
         let owner = router.clone();
-        let ended = move |result: Result<Bytes>| match result.map_err(explain_old_silo) {
+        let ended = move |result: Result<Bytes>| match result {
             Err(error) if may_pass(&owner, &error) => {
                 owner.engine().clone().spawn(inherited_context::inheriting(context, async move {
                     let again = |key: &CallKey, left| attempt(&owner, with_key(&owner, &envelope, key), left);

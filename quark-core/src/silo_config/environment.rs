@@ -64,7 +64,7 @@ pub fn variable_text(variable: &str) -> Result<Option<String>> {
     let trimmed = given.trim();
     let unquoted = ['"', '\''].into_iter().find_map(|quote| trimmed.strip_prefix(quote)?.strip_suffix(quote));
     let text = unquoted.unwrap_or(trimmed);
-    // Earlier releases took the blank for a part of the name. The file without it would be another, empty store.
+    // A store may exist under the name with the blank. The file without it would be another, empty store.
     if text != given && given.strip_prefix("sqlite:").is_some_and(|file| Path::new(file).exists()) {
         return Err(Error::invalid(variable, given, "names a file that ends with a blank; rename the file"));
     }

@@ -45,7 +45,7 @@ impl fmt::Display for TaskDefinition {
     }
 }
 
-/// The tasks of one silo. Silos up to 0.3.0 announce none. Not a stable interface.
+/// The tasks of one silo. Not a stable interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskDefinitions {
     since: u64,
@@ -54,7 +54,7 @@ pub struct TaskDefinitions {
     /// The tasks of queues that the silo does not take. It runs only those of their jobs whose starts name one of its queues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     others: Vec<Group>,
-    /// The queues whose jobs the silo takes; empty for all. Silos up to 0.4.0 announce only the tasks of their queues instead.
+    /// The queues whose jobs the silo takes; empty for all.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     queues: BTreeSet<String>,
 }

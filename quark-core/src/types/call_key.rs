@@ -1,7 +1,6 @@
 //! The key of a call that Quark may repeat, and its form on the wire.
 //!
-//! The key travels behind the name of the encoding: `json;key=order-17;`. Every version of Quark forwards that field, and a silo
-//! that knows no keys refuses the unknown encoding. So a key is never ignored.
+//! The key travels behind the name of the encoding: `json;key=order-17;`.
 
 use crate::types::envelope::Text;
 use crate::types::error::Result;

@@ -238,7 +238,7 @@ impl Envelope {
         }
     }
 
-    /// Returns the reply, or the error that the response carries. An error without a code, from an older peer, becomes
+    /// Returns the reply, or the error that the response carries. An error without a code, from a plain gRPC peer, becomes
     /// `HANDLER_FAILED`.
     ///
     /// # Errors

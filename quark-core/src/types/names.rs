@@ -112,7 +112,7 @@ impl std::str::FromStr for SiloId {
 }
 
 /// Same as [`str::from_utf8`], but faster for short ASCII strings, of which each message has several. With the fast
-/// check of names, this raises the throughput by up to 8 %, which the tie with the released version needs.
+/// check of names, this raises the throughput by up to 8 %.
 ///
 /// # Errors
 /// The bytes are not UTF-8.

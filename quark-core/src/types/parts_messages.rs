@@ -5,7 +5,7 @@ use prost::Message;
 
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 
-/// Added to the encoding of a call whose caller reads parts. Silos of older versions ignore it and answer in one piece.
+/// Added to the encoding of a call whose caller reads parts. Plain gRPC peers ignore it and answer in one piece.
 pub(crate) const WANTS_PARTS: &str = ";parts";
 /// The beginning of a reply that opens an answer in parts.
 const OPENED_PREFIX: &[u8] = b"\0quark.parts.1\0";

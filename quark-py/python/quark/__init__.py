@@ -27,7 +27,7 @@ from . import _quark
 
 _quark.check_interpreter()  # Must be the first call into the native module.
 
-from . import _pickles, blocking, testing
+from . import blocking, testing
 from ._actors.refusals import ActorError, JobCancelled, JobFailed, StepFailed
 from ._quark import Envelope, HashRanges, HashRing, Request, __version__, hash
 from ._runtime.around import Run

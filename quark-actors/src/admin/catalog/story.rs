@@ -23,7 +23,7 @@ pub struct Story {
     pub unsettled_steps: Vec<String>,
     /// The encoding of its arguments and its result.
     pub encoding: String,
-    /// Empty if Quark 0.2.0 has not kept them.
+    /// Empty if the store has not kept them.
     pub arguments: Bytes,
     /// Empty if there is none.
     pub result: Bytes,

@@ -61,12 +61,12 @@ pub(crate) struct Question {
     pub(crate) actor_id: String,
     #[prost(message, optional, tag = "9")]
     pub(crate) signal: Option<Signal>,
-    /// For a status. Silos up to 0.4.0 answer without them.
+    /// For a status: the answer includes the job's arguments.
     #[prost(bool, tag = "40")]
     pub(crate) wants_arguments: bool,
 }
 
-/// Clients send it back as they have got it. Those of Quark 0.2.0 would drop a further field.
+/// The end of a page. A client sends it back unchanged to get the next page.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Cursor {
     /// The id of the last job.
@@ -75,8 +75,8 @@ pub(crate) struct Cursor {
     /// Its stage, and its time in Unix milliseconds.
     #[prost(string, tag = "2")]
     stage: String,
-    #[prost(string, tag = "3")]
-    since: String,
+    #[prost(int64, tag = "3")]
+    since: i64,
     /// Its number, or the position of the last entry.
     #[prost(uint64, optional, tag = "4")]
     position: Option<u64>,
@@ -84,12 +84,12 @@ pub(crate) struct Cursor {
 
 impl Cursor {
     fn of(job: &JobCursor) -> Self {
-        let (stage, since) = (job.stage.as_str().to_owned(), to_millis(job.since).to_string());
+        let (stage, since) = (job.stage.as_str().to_owned(), to_millis(job.since));
         Self { job: job.id.to_string(), stage, since, position: Some(job.number) }
     }
 
     fn job(&self) -> Option<JobCursor> {
-        let (stage, since) = (Stage::named(&self.stage)?, from_millis(self.since.parse().ok()?));
+        let (stage, since) = (Stage::named(&self.stage)?, from_millis(self.since));
         Some(JobCursor { id: self.job.parse().ok()?, stage, number: self.position?, since, due: None })
     }
 }
@@ -103,7 +103,7 @@ pub(crate) struct Answer {
     /// Absent after the last page.
     #[prost(message, optional, tag = "3")]
     pub(crate) next: Option<Cursor>,
-    /// False for a job that has ended without the signal, and from a silo of Quark 0.2.0, which takes that question for another.
+    /// False for a job that has ended without the signal.
     #[prost(bool, tag = "4")]
     pub(crate) has_signal: bool,
 }

@@ -148,17 +148,7 @@ impl JobClient {
                 if has_handler {
                     return Err(Error::invalid("actor_type", of, "has a handler, and only actors have jobs"));
                 }
-                let answer =
-                    if question.topic() == Topic::Outcome { call.long_poll().await } else { call.await };
-                answer.map_err(|error| {
-                    match Reason::of_earlier_release(&error) == Some(Reason::UnknownMethod) {
-                        true if has_stand_in => {
-                            Error::new(ErrorKind::NoSilo, format!("no silo runs the type {of}"))
-                        }
-                        true => too_old(of),
-                        false => error,
-                    }
-                })
+                if question.topic() == Topic::Outcome { call.long_poll().await } else { call.await }
             }
         };
         let answer = caller.repeat(CallKey::made(), timeout, attempt).await?;
@@ -191,17 +181,7 @@ impl JobClient {
             ..Question::default()
         };
         let mut answer = self.ask(job.actor(), &question, timeout).await?;
-        match answer.jobs.pop() {
-            _ if answer.has_signal => Ok(None),
-            Some(open) if !open.status().has_ended() => {
-                let message = format!(
-                    "a silo of {} runs a version of Quark without signals; update it",
-                    job.actor().actor_type
-                );
-                Err(Error::new(ErrorKind::Incompatible, message))
-            }
-            ended => Ok(Some(ended.unwrap_or_default())),
-        }
+        Ok((!answer.has_signal).then(|| answer.jobs.pop().unwrap_or_default()))
     }
 
     /// Waits until a job has ended. `is_known` if it was there a moment ago.
@@ -315,11 +295,4 @@ fn why_not_ended(job: &JobRecord, is_fresh: bool) -> String {
         }
         _ => String::new(),
     }
-}
-
-fn too_old(actor_type: &str) -> Error {
-    Error::new(
-        ErrorKind::Incompatible,
-        format!("a silo of {actor_type} runs a version of Quark whose jobs have no results; update it"),
-    )
 }

@@ -2,8 +2,8 @@
 //!
 //! 1. **Whoever finds such a task ends it**, with one commit: a worker that would claim it, a handle, a signal, or the scanner of its
 //!    partition. The scanner needs neither the task's code nor its queue.
-//! 2. **The job decides, and the store's index only says when to look.** Earlier releases start and replace tasks without the index. So an
-//!    entry may be wrong, and is then corrected. A task without an entry is left to the others who may find it.
+//! 2. **The job decides, and the store's index only says when to look.** An entry that is
+//!    wrong is corrected. A task without an entry is left to the others who may find it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

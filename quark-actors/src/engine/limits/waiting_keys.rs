@@ -1,5 +1,5 @@
 //! Where the requests of each fairness key stand in a line that is longer than one page. The store has them only in the order of their
-//! arrival, which silos of earlier releases read too.
+//! arrival.
 //!
 //! It is only a guide: a request that has left the line is dropped when its turn comes, and a lost index is read again.
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::host::{self, CallKey, Reason};
+use quark_core::host::{self, CallKey};
 use quark_core::{Actor, Caller, Delivered, Error, ErrorKind, Request, Result};
 
 use crate::engine::jobs::start_writer::{KeyWas, StartWriter};
@@ -16,11 +16,8 @@ use crate::storage::ActorKey;
 use crate::storage::queues::MessageId;
 use crate::values::letter::{Body, OutgoingMessage};
 
+/// The method that stores a message. For a job that gets a handle, the reply is the id of its message.
 pub(crate) const ENQUEUE: &str = "quark.enqueue";
-/// The same for a job that gets a handle. The reply is the id of its message.
-pub(crate) const START: &str = "quark.start";
-/// Either of them for a job with terms, which Quark 0.2.0 would ignore.
-pub(crate) const SCHEDULE: &str = "quark.schedule";
 /// The actor type whose ring shares out the partitions for queues.
 pub(crate) const MESSAGES: &str = "quark.messages";
 
@@ -45,8 +42,7 @@ pub(crate) async fn hand_in(
     key: CallKey,
     timeout: Option<Duration>,
 ) -> Result<()> {
-    let method = if letter.body.terms.is_some() { SCHEDULE } else { ENQUEUE };
-    hand(caller, method, &letter, key, timeout).await.map(drop)
+    hand(caller, &letter, key, timeout).await.map(drop)
 }
 
 /// Has a silo store a job that is remembered.
@@ -57,8 +53,7 @@ pub(crate) async fn start(
     timeout: Option<Duration>,
 ) -> Result<JobId> {
     letter.body.is_tracked = true;
-    let method = if letter.body.terms.is_some() { SCHEDULE } else { START };
-    let reply = hand(caller, method, &letter, key.clone(), timeout).await?;
+    let reply = hand(caller, &letter, key.clone(), timeout).await?;
     let number = String::from_utf8_lossy(&reply).parse().map_err(|_| without_handle(&letter.body, &key))?;
     let of_key = derived_id(&letter.to(), &letter.body, &key).filter(|id| id.message() == number);
     Ok(of_key.unwrap_or_else(|| JobId::new(letter.to(), number)))
@@ -72,7 +67,6 @@ pub(crate) fn without_handle(start: &Body, key: &CallKey) -> Error {
 
 async fn hand(
     caller: &Caller,
-    method: &'static str,
     letter: &OutgoingMessage,
     key: CallKey,
     timeout: Option<Duration>,
@@ -86,13 +80,10 @@ async fn hand(
                 (Actor::from((to.actor_type.clone(), to.actor_id.clone())), stand_in(to));
             for receiver in [receiver, stand_in] {
                 if caller.view().has_actors(&receiver.actor_type) {
-                    match caller.call(receiver, method, handed.clone()).timeout(left).await {
-                        Err(error) if Reason::of_earlier_release(&error) == Some(Reason::UnknownMethod) => {}
-                        result => return result,
-                    }
+                    return caller.call(receiver, ENQUEUE, handed).timeout(left).await;
                 }
             }
-            let message = "no silo can store the message: none runs that has actors or tasks, a store that keeps messages, and a version that knows them";
+            let message = "no silo can store the message: none runs that has actors or tasks, and a store that keeps messages";
             Err(Error::new(ErrorKind::NoSilo, message))
         }
     };
@@ -104,7 +95,7 @@ pub(crate) fn stand_in(actor: &ActorKey) -> Actor {
     (MESSAGES, partition_id(actor.partition())).into()
 }
 
-/// Handles [`ENQUEUE`], [`START`] and [`SCHEDULE`], and returns the reply. `is_job` checks the message, and returns `None` without its type.
+/// Handles [`ENQUEUE`], and returns the reply. `is_job` checks the message, and returns `None` without its type.
 pub(crate) async fn take_in(
     request: &Request,
     writer: StartWriter<'_>,
@@ -113,12 +104,9 @@ pub(crate) async fn take_in(
     let unreadable = || {
         Error::new(ErrorKind::Protocol, "the message to enqueue cannot be read").with_delivered(Delivered::No)
     };
-    let Handed { mut letter, key } = Handed::decode(request.payload().clone()).map_err(|_| unreadable())?;
+    let Handed { letter, key } = Handed::decode(request.payload().clone()).map_err(|_| unreadable())?;
     let ((_, key), to) = (CallKey::split(&key).ok_or_else(unreadable)?, letter.to());
-    let is_tracked =
-        request.method_name() == START || request.method_name() == SCHEDULE && letter.body.is_tracked;
-    letter.body.is_tracked = is_tracked;
-    let body = &*letter.body;
+    let (body, is_tracked) = (&*letter.body, letter.body.is_tracked);
     body.terms.iter().try_for_each(|terms| terms.check(true))?;
     host::check_call(&to.actor_type, &to.actor_id, &body.method)?;
     if std::iter::successors(Some(body), |body| body.on_error.as_ref().map(|next| &*next.body))

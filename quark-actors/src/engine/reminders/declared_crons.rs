@@ -236,8 +236,6 @@ async fn agrees(caller: &Caller, actor_type: &Text, silo: &SiloInfo, own: &Bytes
         Ok(answer) => Ok(answer == own),
         Err(error) => match error.kind() {
             ErrorKind::Unreachable | ErrorKind::NoHandler if is_listed => Ok(true),
-            // It is of an earlier version.
-            ErrorKind::InvalidArgument => Ok(false),
             _ => Err(error),
         },
     }

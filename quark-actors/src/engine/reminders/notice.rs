@@ -1,5 +1,4 @@
-//! The call by which a scanner tells an actor that a reminder is due, and what the actor says about a failure. Both are protobuf,
-//! so that silos of different versions understand each other.
+//! The call by which a scanner tells an actor that a reminder is due, and what the actor says about a failure.
 //!
 //! The row of a reminder has no room for its [`History`], so the scanner keeps that, and sends it along.
 
@@ -14,7 +13,7 @@ use crate::values::retry::Retry;
 
 /// The method of the call.
 pub(crate) const REMIND: &str = "quark.remind";
-/// Begins the data of an error that has a [`FailureReport`]. Silos of all releases read these bytes.
+/// Begins the data of an error that has a [`FailureReport`].
 const REPORT: &[u8] = b"quark.verdict";
 
 #[derive(Clone, PartialEq, Message)]
@@ -24,16 +23,11 @@ pub(crate) struct Notice {
     /// In Unix milliseconds.
     #[prost(int64, tag = "2")]
     due: i64,
-    /// The part of the history that Quark 0.1.0 sends and reads.
-    #[prost(uint32, tag = "3")]
-    attempts: u32,
     /// The last call may have ended in a crash.
     #[prost(bool, tag = "4")]
     is_last_unknown: bool,
-    #[prost(string, tag = "5")]
-    problem: String,
-    #[prost(message, optional, tag = "6")]
-    history: Option<History>,
+    #[prost(message, required, tag = "6")]
+    history: History,
 }
 
 #[derive(Message)]
@@ -65,18 +59,12 @@ impl Notice {
     }
 
     pub(crate) fn history(&self) -> History {
-        let (attempts, problem) = (self.attempts, self.problem.clone());
-        self.history.clone().unwrap_or(History {
-            attempts,
-            failures: attempts,
-            problem,
-            ..History::default()
-        })
+        self.history.clone()
     }
 
     /// Returns true if an earlier call may have ended its silo. `is_late` tells that for the first notice of a scanner.
     pub(crate) fn may_follow_crash(&self, is_late: bool) -> bool {
-        if self.attempts == 0 { is_late } else { self.is_last_unknown }
+        if self.history.attempts == 0 { is_late } else { self.is_last_unknown }
     }
 
     /// Makes this the notice that follows a failed call. Returns the time until that is sent.
@@ -92,7 +80,7 @@ impl Notice {
             // A call that only had to wait says nothing about those before it.
             return Retry::new().pause(history.pauses.saturating_sub(1), 0.0);
         } else {
-            // The method has not run, is stuck, or its silo is of an earlier version.
+            // The method has not run, or is stuck.
             history.add_attempt(error);
             history.failures += u32::from(error.kind() == ErrorKind::HandlerFailed);
             history.pauses += 1;
@@ -101,21 +89,7 @@ impl Notice {
                 error.delivered() == Delivered::Unknown && error.kind() != ErrorKind::StorageUnavailable;
             Retry::new().pause(history.pauses - 1, 0.0)
         };
-        (self.attempts, self.problem) = (history.attempts, history.problem.clone());
-        self.history = Some(history);
+        self.history = history;
         pause
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_report_of_a_released_silo_sets_the_pause() {
-        // An empty history, and a pause of 100 ms.
-        let error =
-            Error::new(ErrorKind::HandlerFailed, "down").with_data(&b"quark.verdict\x0a\x00\x10\x64"[..]);
-        assert_eq!(Notice::default().record(&error, SystemTime::UNIX_EPOCH), Duration::from_millis(100));
     }
 }

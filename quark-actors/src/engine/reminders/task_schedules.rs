@@ -1,6 +1,6 @@
 //! The schedules that a program gives a task and an id at run time. Each is a reminder of that actor, which a client writes in the store.
 //!
-//! 1. **The reminder's arguments are the whole start**, with its terms. Its method is no method, so a silo of Quark 0.4.0 starts nothing.
+//! 1. **The reminder's arguments are the whole start**, with its terms. Its method is the mark [`METHOD`].
 //! 2. **Each write changes the actor's tag.** So a turn that has read the old schedule cannot store that again with its next time.
 //! 3. **The same times keep the next time**, and the same start with them writes nothing.
 

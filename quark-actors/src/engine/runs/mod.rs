@@ -7,7 +7,6 @@ pub(crate) mod courier;
 mod crashes;
 pub(crate) mod holders;
 pub(crate) mod journal_store;
-pub(crate) mod old_workers;
 mod rests;
 pub(crate) mod round;
 pub(crate) mod rounds;

@@ -13,7 +13,6 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::courier::{Arrival, Begun, Courier};
-use super::old_workers::OldWorkers;
 use super::rounds::{Kind, Next, Source};
 use super::suspects::Suspects;
 use super::{cancelled_jobs, holders};
@@ -336,15 +335,10 @@ impl Round<'_> {
         if due > now {
             return Ok(if is_for_workers { Next::Nothing } else { self.at(due, now) });
         }
-        if let Some(option) = job.body().terms.as_ref().and_then(|terms| terms.new_option()) {
-            OldWorkers::note_use(caller, option);
-        }
         if StoredJob::ends_at_once(job.row()) {
             Box::pin(cancelled_jobs::end(&self.courier, &job)).await?;
         } else if job.may_expire() && Box::pin(self.expire(&job)).await? {
             // The next job of its id may be ready.
-        } else if let Some(rows) = job.left_to_later_release(now) {
-            self.courier.commit(rows).await?;
         } else if let Some(cause) = job.retried_after() {
             self.courier.commit(Box::pin(retries::carried_out(link, &job, &cause, now)).await?).await?;
             job_census::announce(caller);

@@ -6,10 +6,9 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result};
+use quark_core::{BoxFuture, Error, ErrorKind, Result};
 
 use super::{Next, Report, Round, Shared, Step};
-use crate::engine::runs::old_workers::OldWorkers;
 use crate::host::step_plan::{StepKind, StepPlan};
 use crate::rules::jobs::{JobId, undos_for_one_commit, verdicts};
 use crate::rules::workflows::{Entry, EntryKind, Goal, InRace, Journal, Mark, Standing, StepPath};
@@ -45,7 +44,6 @@ impl Step {
     /// # Errors
     /// `INVALID_ARGUMENT` if it has none.
     pub fn start_race(&self) -> Result<()> {
-        self.0.job().context().caller().inspect(|caller| OldWorkers::note_use(caller, "a race"));
         self.0.journal().start_race(&self.0.path, self.0.now())
     }
 
@@ -326,7 +324,6 @@ impl Shared {
             }
             (winner, _) if !has_started => {
                 if winner.is_none() {
-                    self.warn_of_old_worker();
                     self.check_may_run().await?;
                 }
                 self.go_on().await?;
@@ -368,21 +365,6 @@ impl Shared {
             (Some(_), Some(_)) => {}
         }
         self.give(self.outcome_of(&self.path)).await
-    }
-
-    /// Such a worker does not know which undos a race has sent.
-    fn warn_of_old_worker(&self) {
-        let context = self.job().context();
-        let Some(view) = context.caller().map(Caller::view) else { return };
-        let is_old =
-            |version: &str| ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|old| version.starts_with(old));
-        let workers = view.ring_of_actors(context.name()).silos().filter_map(|id| view.silo(id.as_str()));
-        for old in workers.filter(|worker| worker.version.as_deref().is_none_or(is_old)) {
-            if context.is_first_warning(&format!("races beside {}", old.silo_id)) {
-                tracing::warn!(target: quark_core::HANDLER, id = %self.job().stored_job().id(), worker = %old.silo_id,
-                    "a job uses a race, but may go to a worker with a Quark before 0.5, which cannot resume it; update that worker");
-            }
-        }
     }
 
     /// A race that the job's own code cancels has no losers, so nothing compensates its steps.

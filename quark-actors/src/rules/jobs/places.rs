@@ -72,7 +72,7 @@ pub(crate) struct Places {
     /// Where the round of the keys stands, while a request with a fairness key may wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     round: Option<KeyCursor>,
-    /// Requests wait. Quark 0.5.0 does not store that.
+    /// Requests wait. A stored state may lack this mark although they do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_awaited: bool,
 }

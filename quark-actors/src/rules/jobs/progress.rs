@@ -83,7 +83,7 @@ pub(crate) struct JobProgress {
     /// The id of the job that an operator has started with its arguments.
     #[prost(string, tag = "25")]
     pub(super) run_again_as: String,
-    /// It has ended in Quark 0.2.0, which has not kept them.
+    /// The job was converted from a record of an ended job, which may not have kept its arguments.
     #[prost(bool, tag = "26")]
     pub(super) may_lack_arguments: bool,
     /// Replacements count their delays from then.
@@ -124,8 +124,7 @@ pub(crate) struct JobProgress {
     /// While it is suspended, and only waits for the children of one group.
     #[prost(message, optional, tag = "60")]
     pub(super) gathering: Option<Gathering>,
-    /// The id of the message of the job that has started it as its successor, until the start of another caller leads to it. Quark 0.5.0
-    /// drops this when it writes the row, so that the job counts as another caller's.
+    /// The id of the message of the job that has started it as its successor, until the start of another caller leads to it.
     #[prost(string, tag = "70")]
     pub(super) predecessor: String,
 }
@@ -198,7 +197,7 @@ impl JobProgress {
     /// Returns the number of the attempt that runs, or has run last; 0 before the first.
     pub(super) fn attempt(&self) -> u32 {
         let History { attempts, began, is_between_attempts, .. } = self.history;
-        // In the rows of Quark 0.5.0, only the pause tells.
+        // In a stored history without `is_between_attempts`, only the pause tells.
         let is_between = is_between_attempts || attempts > 0 && self.retry_at.is_some();
         match began {
             None => 0,

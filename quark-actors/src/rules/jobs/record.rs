@@ -1,4 +1,4 @@
-//! What clients are told of a job. Quark 0.2.0 has also stored it, so its form is frozen.
+//! What clients are told of a job. The conversion of jobs from queues reads it from the store, so its tags are frozen.
 
 use bytes::Bytes;
 use prost::Message;
@@ -70,7 +70,7 @@ pub(crate) struct JobRecord {
     /// The one that its start has named, or empty. The body of a listed job lacks it.
     #[prost(string, tag = "42")]
     pub(crate) queue: String,
-    /// The number of the attempt that runs, or has run last. It is 0 before the first, and from a silo of Quark 0.5.0.
+    /// The number of the attempt that runs, or has run last. It is 0 before the first.
     #[prost(uint32, tag = "50")]
     pub(crate) attempt: u32,
     /// The same for its fairness key.

@@ -28,8 +28,6 @@ use crate::values::letter::{Body, Parent, StartKey};
 use crate::values::start_options::IfExists;
 use crate::values::step_failed::JobError;
 
-/// For this long, a worker leaves a job with an unknown option to the others.
-const FOR_LATER_RELEASE: Duration = Duration::from_secs(10);
 
 /// How far a job has come in its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -480,15 +478,6 @@ impl StoredJob {
             unread_signals,
             ..progress
         })
-    }
-
-    /// Returns the rows that put off a job with an option of a later release, so that a worker of that release gets it.
-    pub(crate) fn left_to_later_release(&self, now: SystemTime) -> Option<Rows> {
-        let option = self.body.terms.as_ref()?.unknown_option().filter(|_| self.history().claim.is_none())?;
-        let (due, waits_for) =
-            (Some(to_millis(now + FOR_LATER_RELEASE)), format!("a worker that knows the option {option}"));
-        let waiting = self.progress.due(JobStatus::Waiting, self.history());
-        Some(self.replaced(&JobProgress { wakes: due, retry_at: due, waits_for, ..waiting }))
     }
 
     /// Returns its note if it only waits for the children of one group, and nothing but news makes it due.

@@ -14,7 +14,7 @@ use crate::storage::jobs::{JobChange, JobId};
 use crate::storage::queues::{Queue, StoredMessage};
 use crate::values::start_options::time_text;
 
-/// How a job was cancelled by its handle, a command or the page. All releases store these words.
+/// How a job was cancelled by its handle, a command or the page. These words are stored, and compared.
 pub(crate) const BY_CALLER: &str = "was cancelled";
 
 /// Returns true for the verdict of [such a cancellation](BY_CALLER), which also holds for the job's successors.
@@ -68,7 +68,7 @@ pub(crate) fn erased(job: &JobId, entries: &Entries) -> Vec<RowChange> {
     own.into_iter().chain(children.flat_map(|child| dismissed(&child, Dismissal::Erased))).collect()
 }
 
-/// Returns the verdict of a job that has outlasted its timeout. Silos of 0.4.0 recognize it by its words.
+/// Returns the verdict of a job that has outlasted its timeout.
 pub(crate) fn timed_out(timeout: std::time::Duration) -> Error {
     let how = format!("was cancelled, because it has not ended within timeout={}", timeout.as_secs_f64());
     cancellation(&how).with_reason(Reason::JobTimeout)

@@ -63,7 +63,7 @@ pub(crate) struct History {
     /// A step of it with an undo has begun.
     #[prost(bool, tag = "14")]
     pub(crate) has_undos: bool,
-    /// Only in a job that 0.2.0 has stored: it was removed from its queue, and only ends.
+    /// Only in a job that was stored as a message of a queue: it was removed from that queue, and only ends.
     #[prost(bool, tag = "15")]
     pub(crate) was_dropped: bool,
     /// In the last attempt, its method was missing, or its arguments did not fit.

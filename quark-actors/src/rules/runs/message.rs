@@ -16,8 +16,8 @@ use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis};
 use crate::values::letter::{Body, MAX_FAILURE, StoredError, without_middle};
 
-/// The longest pause of Quark 0.1.0, which does not store when a pause has begun.
-const RELEASED_PAUSE: Duration = Duration::from_secs(60);
+/// The longest pause of a stored message whose history lacks `paused_at`.
+const UNDATED_PAUSE: Duration = Duration::from_secs(60);
 
 /// It may be a job, which is a message until the earlier ones of its sender are handled, and again once it is set aside.
 #[derive(Clone)]
@@ -116,7 +116,7 @@ impl QueuedMessage {
 
     /// Returns the rows that end its pause, if that has begun after `time`: the store's clock was set back since.
     pub(crate) fn unpaused_after(&self, time: SystemTime) -> Option<Rows> {
-        let paused_at = self.history.paused_at.map(from_millis).or(self.due().checked_sub(RELEASED_PAUSE))?;
+        let paused_at = self.history.paused_at.map(from_millis).or(self.due().checked_sub(UNDATED_PAUSE))?;
         let history = History { first_failure: None, paused_at: None, ..self.history.clone() };
         (paused_at > time && history.claim.is_none()).then(|| self.rows(vec![self.update(at_once(&history))]))
     }

@@ -27,7 +27,7 @@ const MAX_NAMED: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum EntryKind {
-    /// No entry: one of a later release, or the first row of a journal in 0.2.0, whose value is the job's message.
+    /// No entry: one of an unknown kind, or the first row of a journal in a queue, whose value is the job's message.
     Head = 0,
     /// A wait has begun, and ends at `time`, if at all. With a `count` of 1 it is yet to begin again. Its outcome has the same number.
     /// `other` is the signal that it names, if any.
@@ -610,7 +610,7 @@ impl Entries {
         }
     }
 
-    /// Returns true for an entry of a later release, and for the outcome of a wait that has begun again since.
+    /// Returns true for an entry of an unknown kind, and for the outcome of a wait that has begun again since.
     pub(super) fn ignores(&self, entry: &Entry) -> bool {
         entry.kind() == EntryKind::Head
             || entry.kind() == EntryKind::Outcome
@@ -720,7 +720,7 @@ impl Entries {
         let was_read = |name: &str| {
             let mut outcomes =
                 self.of_kind(EntryKind::Outcome).filter(|it| it.path.rsplit('\n').next() == Some(name));
-            // A step may have the name too. Quark 0.3.0 does not tell its outcome from that of a wait.
+            // A step may have the name too. A stored outcome of a wait may lack the mark `is_of_signal`.
             let is_of_wait = |outcome: &Entry| {
                 self.wait(&outcome.path()).is_some()
                     || self.signals.first(name).is_some_and(|signal| *signal.value() == outcome.value)

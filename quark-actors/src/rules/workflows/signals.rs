@@ -55,7 +55,7 @@ pub(crate) struct Signal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(super) enum Route {
-    /// By the id of the job, or from Quark 0.4.0, which does not say.
+    /// By the id of the job. A stored signal without a route counts as this.
     Job = 0,
     /// By a task and an id.
     Line = 1,

@@ -1,10 +1,9 @@
 //! The terms on which a job is started: as a task or on its actor, and with which [options](table). They are stored, so their form is frozen.
 //! The schema of PostgreSQL writes them too.
 //!
-//! 1. **An option that is not given is not stored**, so a job without new options has the form that earlier releases know.
+//! 1. **An option that is not given is not stored**.
 //! 2. **Children, compensations and `on_failure` inherit the context**, and children that are tasks the fairness key. A task that
 //!    starts its own id passes on both, and its queue.
-//! 3. **An option that comes after 0.5.0 is named in [`Terms::later_options`].** A worker leaves a job alone if it does not know one.
 
 mod late_delay;
 mod table;
@@ -28,7 +27,7 @@ use crate::values::retry::StoredRetry;
 /// The method of every task. Its name is the type of its actor.
 pub const TASK_METHOD: &str = "run";
 /// The name of the entry in the context of a failure handler and of its descendants, if their program has a default handler. As an
-/// entry, it passes through every way of starting a task, and through earlier releases.
+/// entry, it passes through every way of starting a task.
 pub(crate) const AFTER_FAILURE: &str = "quark.after_failure";
 /// Begins the id of a task that was started without one.
 const MADE: char = '~';
@@ -101,12 +100,10 @@ pub(crate) struct Terms {
     pub(crate) fairness_key: Option<String>,
     #[prost(btree_map = "string, string", tag = "12")]
     pub(crate) context: BTreeMap<String, String>,
-    /// `delay` as a time, in Unix milliseconds. `delay_ms` then has the sender's estimate, for silos of 0.4.0.
+    /// `delay` as a time, in Unix milliseconds. It takes precedence over `delay_ms`.
     #[prost(int64, optional, tag = "13")]
     delay_until: Option<i64>,
-    #[prost(string, repeated, tag = "15")]
-    later_options: Vec<String>,
-    /// The caller has chosen the id of this task. Releases up to 0.5.0 leave it out.
+    /// The caller has chosen the id of this task. A stored job may lack this mark; see `Body::has_chosen_id`.
     #[prost(bool, tag = "20")]
     pub(crate) has_chosen_id: bool,
     /// The id of the message of the job that has started its own task and id with these terms, or empty.
@@ -151,7 +148,7 @@ impl Terms {
     }
 
     pub(crate) fn set_delay_until(&mut self, time: SystemTime) {
-        self.delay_ms = millis(time.duration_since(SystemTime::now()).unwrap_or_default());
+        self.delay_ms = 0;
         self.delay_until = Some(to_millis(time.min(*NEVER) + Duration::from_nanos(999_999)));
     }
 
@@ -206,22 +203,6 @@ impl Terms {
         self.context.is_empty() || *self != Self { context: self.context.clone(), ..Self::default() }
     }
 
-    /// Returns words for one of its options that silos of 0.4.0 would ignore.
-    pub(crate) fn new_option(&self) -> Option<&'static str> {
-        let given = [
-            (self.queue.is_some(), "the option queue"),
-            (self.has_expiry(), "the option expires"),
-            (self.fairness_key.is_some(), "the option fairness_key"),
-            (!self.context.is_empty(), "the option context"),
-        ];
-        given.into_iter().find_map(|(has, words)| has.then_some(words))
-    }
-
-    /// Returns an option of a later release.
-    pub(crate) fn unknown_option(&self) -> Option<&str> {
-        self.later_options.iter().map(String::as_str).find(|name| !table::is_known(name))
-    }
-
     pub(crate) fn timeout(&self) -> Option<Duration> {
         self.timeout_ms.map(Duration::from_millis)
     }
@@ -269,9 +250,6 @@ impl Terms {
         }
         if self.expires_ms == Some(0) {
             return Err(self.refusal_of_expires("must be above 0"));
-        }
-        if let Some(name) = self.unknown_option() {
-            return Err(Error::invalid("option", name, "is of a later release than that of this worker"));
         }
         self.queue.as_deref().map_or(Ok(()), check_queue)?;
         self.fairness_key.iter().try_for_each(|key| host::check_name("fairness_key", key, MAX_INDEXED))?;

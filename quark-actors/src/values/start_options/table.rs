@@ -172,10 +172,6 @@ impl OptionKind {
     }
 }
 
-pub(super) fn is_known(name: &str) -> bool {
-    OPTIONS.iter().any(|row| row.name == name)
-}
-
 /// The options of a start, which a host sets by their names. Not a stable interface.
 #[derive(Clone, Debug, Default)]
 pub struct StartOptions(Terms);

@@ -62,7 +62,7 @@ def workers(found: "Sequence[Worker]", most: int) -> List[str]:
     for one in found[:most]:
         longest = f"{one.jobs[0].task}, {duration(one.jobs[0].seconds)}" if one.jobs else "-"
         taken, busy = "all" if one.takes_all else ", ".join(one.queues), "-" if one.slots is None else f"{one.busy} of {one.slots}"
-        rows.append([output.printable(cell) for cell in (one.id, taken, one.pool or "-", one.release or "older", busy, longest)])
+        rows.append([output.printable(cell) for cell in (one.id, taken, one.pool or "-", one.release or "-", busy, longest)])
     return (output.table(rows, names=(0, 1, 5)) if found else []) + [f"and {len(found) - most} other workers"] * (len(found) > most)
 
 
@@ -80,7 +80,7 @@ def silos(report: Report, with_rates: bool) -> List[str]:
             row += rates(silo["requests"]) if is_known else ["-"] * 4
         else:
             address = "through the database" if silo["through_database"] else silo["endpoint"]
-            row += [duration(silo["uptime"]) if is_known else "-", silo["version"] or "older", address]
+            row += [duration(silo["uptime"]) if is_known else "-", silo["version"] or "-", address]
         rows.append(row)
     return output.table([[output.printable(cell) for cell in row] for row in rows], names=(0,))
 

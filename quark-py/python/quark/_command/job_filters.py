@@ -45,8 +45,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     add_filter("--method", metavar="NAME", type=trimmed, help="the job's method")
     add_filter("--queue", metavar="NAME", type=trimmed, help="the queue of a task's job")
     add_filter("--fairness-key", metavar="KEY", help="the fairness key of a task's job, such as its tenant")
-    # Released programs may rely on its last value.
-    group.add_argument("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
+    add_filter("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
     add_filter(
         "--since",
         metavar="TIME",

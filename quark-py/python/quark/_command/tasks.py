@@ -6,7 +6,7 @@ from typing import Optional
 
 from .._actors.refusals import JobFailed
 from .._quark import JobHandle, exception_first
-from .._runtime.errors import InvalidArgumentError, QuarkTimeoutError
+from .._runtime.errors import QuarkTimeoutError
 from .._workflows.jobs import JobInfo, job_info
 from ..blocking import Client
 from . import output, suggestions
@@ -22,11 +22,8 @@ class Unfinished(Exception):
 
 
 def is_task(client: Client, name: str, timeout: Optional[float]) -> bool:
-    """Asks a silo that runs this name. Those of earlier releases refuse the question."""
-    try:
-        return client.call(name, "-", _QUESTION, timeout=timeout) == b"true"
-    except InvalidArgumentError:
-        return False
+    """Asks a silo that runs this name."""
+    return client.call(name, "-", _QUESTION, timeout=timeout) == b"true"
 
 
 def among(client: Client, names: Sequence[str], timeout: float) -> list[str]:

@@ -148,7 +148,7 @@ def _secret_places(kind: Any, state: State, methods: List[Method]) -> List[str]:
 
 
 def _settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
-    """Returns the valid settings of a class. It may be older than their names and mean something else by them, so an invalid
+    """Returns the valid settings of a class. It may mean something else by their names, so an invalid
     one stops only a class with jobs, and only if ``Actor`` declares it.
     """
     settings = {}
@@ -173,7 +173,7 @@ def _may_be_meant_as_setting(name: str, value: object) -> bool:
 
 
 def _retry_policy(kind: Any) -> Retry:
-    """Returns the policy of a class. One with jobs may be older than the name too, so no value stops it."""
+    """Returns the policy of a class. It may mean something else by that name, so no value stops it."""
     value = inspect.getattr_static(kind, "retry_policy", None)
     if isinstance(value, Retry):
         return value

@@ -121,7 +121,7 @@ class Model(Record):
 
     def build(self, members: Members, note: Members, zones: Zones) -> Any:
         for key, shown in self._shown_as.items():
-            if shown in members:  # Earlier releases write only this one.
+            if shown in members:  # A stored value may have only this key.
                 members[key] = members.pop(shown)
         plain = {key: self.codec.plain(member) for key, member in members.items()}
         value = validated(self.cls.model_validate_json, plain)

@@ -40,7 +40,7 @@ class Record(Form):
     - ``kept``: the fields that get their stored values back after the class's own code has changed them.
     """
 
-    #: True if the class refuses unknown fields. Earlier releases would then refuse a note, too.
+    #: True if the class refuses unknown fields. Its own decoder would then refuse a note, too.
     is_closed = False
 
     def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:

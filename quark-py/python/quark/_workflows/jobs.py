@@ -1,8 +1,5 @@
 """Handles of jobs: start one, wait for its result in any process, look at its steps, or cancel it."""
 
-# The annotations with `List` and `Tuple` are released, and a program can compare them at run time.
-# ruff: noqa: UP006, UP035
-
 import functools
 from collections.abc import AsyncIterator, Awaitable, Iterator
 from datetime import datetime, timezone
@@ -11,11 +8,9 @@ from typing import (
     Any,
     Callable,
     Generic,
-    List,
     Literal,
     NamedTuple,
     Optional,
-    Tuple,
     TypeVar,
     overload,
 )
@@ -63,7 +58,7 @@ class Arguments(NamedTuple):
 
 
 class _JobFields(NamedTuple):
-    """The released tuple, which programs unpack and compare. So it gets no further field."""
+    """The tuple, which programs unpack and compare. So it gets no further field."""
 
     id: str
     method: str
@@ -79,7 +74,7 @@ class _JobFields(NamedTuple):
     #: The id of the job that has started it as a step.
     parent: Optional[str]
     #: The steps with an undo that may have taken effect, and were not undone.
-    doubts: Tuple[str, ...]
+    doubts: tuple[str, ...]
     #: While it waits: the name of the step or wait, or ``its next attempt``.
     waits_for: Optional[str] = None
     #: While it or one of its steps pauses after a failure, which is then the ``error``: the time of the next attempt.
@@ -92,7 +87,7 @@ class _JobFields(NamedTuple):
     #: Whether it is ``cancelled`` because it has not ended within its timeout.
     has_timed_out: bool = False
     #: The names of the signals that no wait has read, as of the end of its last run.
-    unread_signals: Tuple[str, ...] = ()
+    unread_signals: tuple[str, ...] = ()
 
 
 class JobInfo(_JobFields):
@@ -143,7 +138,7 @@ class JobInfo(_JobFields):
         return Arguments(tuple(given), {}) if isinstance(given, list) else Arguments(tuple(given.pop("", ())), given)
 
     def __getstate__(self) -> None:
-        """Earlier versions could not load a pickle with more than the tuple."""
+        """Keeps the properties out of a pickle, because the arguments may hold secrets."""
 
 
 class StepInfo(NamedTuple):
@@ -295,7 +290,7 @@ class JobHandle(NamesJob, Generic[_Result]):
         answer: Awaitable[JobInfo] = asked(self._is_awaited, self._find().info_with_arguments, _with_arguments)
         return answer
 
-    def steps(self) -> Awaitable[List[StepInfo]]:
+    def steps(self) -> Awaitable[list[StepInfo]]:
         """Returns the steps and waits that the job has stored, in the order of their first entries."""
         answer: Awaitable[list[StepInfo]] = asked(self._is_awaited, self._find().steps, step_infos)
         return answer
@@ -437,4 +432,4 @@ def last_job(method: Any, /) -> Any:
     return asked(is_async(target.caller), ask, lambda native: _handle(target, native))
 
 
-JobInfo.__module__ = StepInfo.__module__ = "quark"  # For pickles, under names that every version knows.
+JobInfo.__module__ = StepInfo.__module__ = "quark"  # Their public names, also in pickles.

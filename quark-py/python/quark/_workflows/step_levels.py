@@ -43,7 +43,7 @@ class CurrentStep(NamedTuple):
     attempt: int
 
 
-CurrentStep.__module__ = "quark"  # For pickles, under a name that every version knows.
+CurrentStep.__module__ = "quark"  # Its public name, also in pickles.
 
 
 class Level:

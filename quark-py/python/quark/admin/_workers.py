@@ -78,7 +78,7 @@ class Worker(NamedTuple):
     queues: tuple[str, ...]
     #: It was told none, so it also takes any queue that a start names.
     takes_all: bool
-    #: ``thread`` or ``process``. This and the next two are None if it does not answer, or is of 0.4.0 or earlier.
+    #: ``thread`` or ``process``. This and the next two are None if it does not answer.
     pool: Optional[str]
     slots: Optional[int]
     busy: Optional[int]

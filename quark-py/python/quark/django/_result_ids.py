@@ -1,6 +1,6 @@
 """The ids of ``django.tasks``, which must have fewer than 64 characters. That of a job has its task's whole name.
 
-The short form has a digest of that name, and then the digits of the job's id. Quark 0.4.0 gave out the long one.
+The short form has a digest of that name, and then the digits of the job's id. A job's own id is accepted too.
 """
 
 import hashlib

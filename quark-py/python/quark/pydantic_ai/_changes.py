@@ -21,7 +21,7 @@ from ._rounds import current_rounds
 
 #: The key of the note in a stored response. Running jobs depend on it, and on the form of the note.
 NOTE = "quark"
-#: The notes of Quark 0.2 lack this key.
+#: A stored note may lack this key. No decisions are then stored for its response.
 KINDS = "kinds"
 #: In the note of a run in a branch: the step that the branch has passed before.
 ORIGIN = "origin"

@@ -39,7 +39,7 @@ class Round:
         self.is_new = False
         #: Whether a step of the agent has run in it, so that no earlier run of the job has got beyond it.
         self.has_worked = False
-        #: False if Quark 0.2 has stored the response, which stored no decisions.
+        #: False if the note of the stored response lacks ``KINDS``, so that no decisions are stored for it.
         self.has_decisions = True
         #: The tools that need an approval by their present definition, and did not when the response was given.
         self.newly_guarded: set[str] = set()
@@ -52,7 +52,7 @@ class Round:
         return await self._calls.run(call, self._may_calls_go_on)
 
     def _may_calls_go_on(self) -> bool:
-        """Up to Quark 0.3, a failure cancelled the other calls. A job that has gone on since must not resume them."""
+        """A journal may have calls that the failure of another has cancelled. The job must not resume them."""
         return not (self.is_off_course or any(one.status == "cancelled" for one in self._steps()))
 
     async def recall(self) -> None:

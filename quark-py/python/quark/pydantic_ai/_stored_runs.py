@@ -40,7 +40,7 @@ async def number_of_run(agent: str, context: RunContext[Any]) -> int:
         return best
     if not origin or free[0] not in notes:
         return free[0]
-    if not all(notes[number].get(ORIGIN) for number in stored):  # Quark 0.3 has stored none.
+    if not all(notes[number].get(ORIGIN) for number in stored):  # A stored note may lack it.
         if level.live_branches < 2:
             return free[0]
         problem = f"the agent {agent!r} runs in a branch, and its stored runs have other prompts"

@@ -11,7 +11,7 @@ mod window;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::{CallKey, Reason};
+use quark_core::host::{CallKey};
 use quark_core::{Caller, Error, ErrorKind, Request, Result};
 
 pub(crate) use self::feeds::Feeds;
@@ -45,14 +45,7 @@ async fn ask(
                     "has a handler, and only actors have logs and states; a static list names no actors to a client",
                 ));
             }
-            let answer = if waits { call.long_poll().await } else { call.await };
-            answer.map_err(|error| match Reason::of_earlier_release(&error) {
-                Some(Reason::UnknownMethod) => Error::new(
-                    ErrorKind::Incompatible,
-                    format!("a silo of {of} runs a version of Quark without this read; update it"),
-                ),
-                _ => error,
-            })
+            if waits { call.long_poll().await } else { call.await }
         }
     };
     caller.repeat(CallKey::made(), timeout, attempt).await

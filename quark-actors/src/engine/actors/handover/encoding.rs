@@ -1,4 +1,4 @@
-//! The encoding of the messages that move actors: protobuf, so that silos of different versions understand each other.
+//! The encoding of the messages that move actors, in protobuf.
 
 use bytes::Bytes;
 use prost::Message;

@@ -122,9 +122,7 @@ impl<R: Interleaves> RemoteTurns<R> {
                     _ => return,
                 };
                 // The turn has not begun, so it is safe to ask again.
-                use ErrorKind::{
-                    ConnectionLost, InvalidArgument, Isolated, NotOwner, NotRunning, Unreachable,
-                };
+                use ErrorKind::{ConnectionLost, Isolated, NotOwner, NotRunning, Unreachable};
                 match error {
                     Some(error) if began.elapsed() >= PATIENCE || context.has_reached(Stage::Dropped) => {
                         return asked.refuse(error);
@@ -134,9 +132,8 @@ impl<R: Interleaves> RemoteTurns<R> {
                             error.kind(),
                             ConnectionLost | Isolated | NotOwner | NotRunning | Unreachable
                         ) => {}
-                    // A released owner does not know the request.
-                    Some(error) if error.kind() != InvalidArgument => return asked.refuse(error),
-                    _ => return asked.refuse(gone_error(&slot)),
+                    Some(error) => return asked.refuse(error),
+                    None => return asked.refuse(gone_error(&slot)),
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
             }

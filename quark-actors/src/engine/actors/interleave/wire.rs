@@ -1,4 +1,4 @@
-//! The calls of [remote turns](super::remote_turns). They are protobuf, so that silos of different versions understand each other.
+//! The calls of [remote turns](super::remote_turns), in protobuf.
 
 use std::time::Duration;
 

@@ -315,19 +315,3 @@ fn a_further_commit_of_one_read_requires_the_version_that_the_last_has_written()
     }
     assert_eq!(line.next_due(), None);
 }
-
-#[test]
-fn a_job_with_an_option_of_a_later_release_is_put_off() {
-    let with_option = |name: &str| {
-        let mut body = body(|letter| letter);
-        // The field 15 of its terms.
-        let terms: &mut Terms = body.terms.as_mut().unwrap();
-        terms.merge(&*[&[15 << 3 | 2, name.len() as u8], name.as_bytes()].concat()).unwrap();
-        stored(&job(OLD, now(), body), 1, |_, _| ()).left_to_later_release(now())
-    };
-    assert!(with_option("queue").is_none());
-    let rows = with_option("weight").unwrap();
-    let Some((_, JobChange::Update { state, .. })) = rows.changes()[0].as_job() else { panic!("no update") };
-    assert_eq!((&*state.waits_for, state.was_claimed), ("a worker that knows the option weight", false));
-    assert!(state.wakes > Some(now()) && state.retry_at == state.wakes);
-}

@@ -62,7 +62,7 @@ impl<V: StoreBackend> Agent<V> {
                     self.monitor.log_eviction(&silo, &self.views);
                 }
                 self.await_store(store.end_incarnation(&silo)).await?;
-                // The counter has also ended a successor with a lower number, which a store that lost its data gives to a silo of 0.5, or if
+                // The counter has also ended a successor with a lower number, which a store gives if it has lost its data and
                 // its clock went back. A suspicion makes that silo look at the counter now, instead of at its next heartbeat.
                 if let SiloRow::Readable(successor) = row
                     && successor.incarnation < silo.incarnation
