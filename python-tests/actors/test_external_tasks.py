@@ -77,37 +77,6 @@ def test_a_wrong_declaration_is_named_at_once():
         quark.external_task(name="quark.x")(etch.__wrapped__)
 
 
-@pytest.mark.parametrize("job", ["awaited", "blocking"])
-async def test_a_step_warns_once_if_it_calls_a_job_by_the_name_of_its_type(quark_cluster, caplog, job):
-    class Etcher(quark.Actor):
-        type_name = f"Etcher-{job}"
-
-        @quark.job
-        async def slowly(self) -> int:
-            return 1
-
-        async def quickly(self) -> int:
-            return 2
-
-    class Printer(quark.Actor):
-        @quark.job
-        async def awaited(self) -> list[int]:
-            return [await step for step in self._steps(self.silo)]
-
-        @quark.job
-        def blocking(self) -> list[int]:
-            return [step.blocking() for step in self._steps(self.silo.blocking)]
-
-        def _steps(self, silo):
-            other = silo.actor(Etcher.type_name, "7")
-            return (quark.step(str(n), call) for n, call in enumerate([other.quickly, other.slowly, other.slowly]))
-
-    async with quark_cluster.silo("a", actors=[Etcher, Printer]) as silo:
-        assert await getattr(silo.actor(Printer, "1"), job)() == [2, 1, 1]
-    [warning] = [record.getMessage() for record in caplog.records if "is no child" in record.getMessage()]
-    assert warning.startswith(f"the step '1' calls the job Etcher-{job}.slowly")
-
-
 if sys.version_info >= (3, 14):
 
     def test_a_declaration_may_name_a_type_that_only_type_checkers_import(quark_cluster):

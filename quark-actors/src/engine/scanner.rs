@@ -285,7 +285,10 @@ impl Handler for ScannerHandler {
                 });
             }
             (ENQUEUE | ASK, None) => {
-                request.refuse(Error::new(ErrorKind::NoSilo, "the silo that reads the store has not started yet"));
+                request.refuse(Error::new(
+                    ErrorKind::NoSilo,
+                    "the silo that reads the store has not started yet",
+                ));
             }
             (method, _) => {
                 let error = Error::invalid("method", method, "is unknown to this version");

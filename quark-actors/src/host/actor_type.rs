@@ -40,9 +40,9 @@ use crate::values::task_slots::TaskSlots;
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
 const METHODS: &str = "quark.methods";
 /// Asks whether the type is that of a task. The answer is JSON.
-const IS_TASK: &str = "quark.is_task";
-/// Asks whether the method that the payload names is a job. The answer is JSON.
-const IS_JOB: &str = "quark.is_job";
+pub(super) const IS_TASK: &str = "quark.is_task";
+/// Asks whether the method that the payload names is a job, and takes the encoding of the request. The answer is JSON.
+pub(super) const IS_JOB: &str = "quark.is_job";
 /// The code of jobs is looked at in one of this many rounds of the watchdog.
 const ROUNDS_FOR_HANGS: u64 = 10;
 /// The time between two updates of the health while a type has no work. A worker polls on the same beat.
@@ -172,7 +172,8 @@ impl<H: Host> ActorType<H> {
             DECLARED => declared_crons::declaration(context),
             IS_TASK => context.is_task().to_string().into(),
             IS_JOB => {
-                context.operations().is_job(&String::from_utf8_lossy(request.payload())).to_string().into()
+                let is_job = context.operations().is_job(&String::from_utf8_lossy(request.payload()));
+                (is_job && context.check_encoding(&request.envelope().encoding).is_ok()).to_string().into()
             }
             METHODS => serde_json::to_vec(&context.options().methods).unwrap_or_default().into(),
             handover::TAKE | handover::CLAIM => match directory.handover().answer(&request) {

@@ -25,6 +25,11 @@ const MAX_DEPTH: usize = 100;
 /// # Errors
 /// `REENTRANT` if it would wait behind the job or one of its ancestors; those of [`Letter::seal`].
 pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> Result<OutgoingMessage> {
+    if plan.retry.as_ref().is_some_and(|retry| retry.stored().is_none()) {
+        let problem =
+            "is a child, which cannot be given a function as `never`; give that policy to the job itself";
+        return Err(Error::invalid("step", &plan.name, problem));
+    }
     let (priority, fairness_key) = (job.work().body().priority(), job.work().body().fairness_key());
     letter = letter.inheriting(job.work().body());
     if priority != 0 || plan.retry.is_some() || plan.timeout.is_some() {

@@ -2,6 +2,7 @@
 //! [reports](Report) how it went. All rules are here, and in the [journal](crate::rules::workflows).
 
 mod attempts;
+mod call_or_child;
 mod dry_run;
 mod fate;
 mod others;
@@ -83,7 +84,8 @@ struct Shared {
     number: u64,
     path: StepPath,
     plan: StepPlan,
-    child: Option<OutgoingMessage>,
+    /// The message that starts its child, once the step is known to have one.
+    child: OnceLock<OutgoingMessage>,
     undo: Mutex<Option<OutgoingMessage>>,
     round: Mutex<Round>,
     lateness: Mutex<Lateness>,
@@ -136,7 +138,7 @@ impl Step {
             number,
             path,
             plan,
-            child,
+            child: child.map(OnceLock::from).unwrap_or_default(),
             undo,
             round,
             lateness,
@@ -579,8 +581,13 @@ impl Shared {
                 StepKind::Until(timeout) => Box::pin(self.watch(seen.take(), timeout)).await?,
                 StepKind::Signal(timeout) => Box::pin(self.wait_for_signal(timeout)).await?,
                 StepKind::Race => Some(Box::pin(self.follow_race()).await?),
-                StepKind::Child => Box::pin(self.wait_for_child()).await?,
-                StepKind::Function | StepKind::Turn | StepKind::Call => self.begin_attempt().await?,
+                StepKind::Function | StepKind::Turn | StepKind::Call | StepKind::Child => {
+                    match (self.child.get(), &self.plan.child) {
+                        (Some(_), _) => Box::pin(self.wait_for_child()).await?,
+                        (None, Some(letter)) => Box::pin(self.call_or_wait_for_child(letter)).await?,
+                        (None, None) => self.begin_attempt().await?,
+                    }
+                }
             };
             if let Some(next) = next {
                 return Ok(next);

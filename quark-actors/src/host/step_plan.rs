@@ -18,7 +18,7 @@ pub enum StepKind {
     Function,
     /// Takes a turn, which it ends with [`Command::StoreStep`](super::Command::StoreStep).
     Turn,
-    /// Calls an actor, with the id of the step as the key.
+    /// Calls an actor, with the id of the step as the key. With a [`StepPlan::child`], the step is a child if that method is a job.
     Call,
     /// Starts the job of [`StepPlan::child`], and waits for its outcome.
     Child,
@@ -62,8 +62,10 @@ pub struct StepPlan {
     pub has_undo: bool,
     /// Each attempt waits for a place of it. A child has one from its start to its end.
     pub limit: Option<Limit>,
-    /// The job that a [child](StepKind::Child) starts.
+    /// The job that a [child](StepKind::Child) starts, or the method of a [call](StepKind::Call) that may be a job.
     pub child: Option<Letter>,
+    /// The timeout of such a call, which also limits the question whether its method is a job.
+    pub call_timeout: Option<Duration>,
     /// A wait for a [signal](StepKind::Signal) takes the oldest one of this name that no such wait has taken.
     pub signal: Option<String>,
     /// Without it, a new step in the past holds a strict job, and runs in any other.
@@ -99,6 +101,7 @@ impl StepPlan {
             has_undo,
             limit,
             child,
+            call_timeout: None,
             signal: None,
             if_past: None,
             interrupts: false,
@@ -115,13 +118,8 @@ impl StepPlan {
         if self.timeout.is_some_and(|timeout| timeout.is_zero()) {
             return Err(Error::invalid("timeout", 0, "must be above 0"));
         }
-        if (self.kind == StepKind::Child) != self.child.is_some() {
+        if self.kind != StepKind::Call && (self.kind == StepKind::Child) != self.child.is_some() {
             return Err(Error::invalid("step", &self.name, "needs a letter exactly if it is a child"));
-        }
-        if self.child.is_some() && self.retry.as_ref().is_some_and(|retry| retry.stored().is_none()) {
-            let problem =
-                "is a child, which cannot be given a function as `never`; give that policy to the job itself";
-            return Err(Error::invalid("step", &self.name, problem));
         }
         if let Some(signal) = &self.signal {
             if !matches!(self.kind, StepKind::Signal(_)) {
@@ -135,6 +133,7 @@ impl StepPlan {
     /// Returns what ends it as a branch of a race.
     pub(super) fn goal(&self) -> Goal {
         match self.kind {
+            StepKind::Call if self.child.is_some() => Goal::Child,
             StepKind::Function | StepKind::Turn | StepKind::Call => Goal::Outcome,
             StepKind::Child => Goal::Child,
             StepKind::Sleep(_) | StepKind::SleepUntil(_) => Goal::Deadline,

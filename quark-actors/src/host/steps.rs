@@ -71,7 +71,8 @@ impl Steps {
         }
         let caller = self.job().context().caller().ok_or_else(silo_ended)?;
         plan.limit.iter().try_for_each(|limit| keeper::define(caller, limit))?;
-        let child = plan.child.take().map(|letter| child_of(self.job(), letter, plan)).transpose()?;
+        let letter = plan.child.take_if(|_| plan.kind == StepKind::Child);
+        let child = letter.map(|letter| child_of(self.job(), letter, plan)).transpose()?;
         let (number, path) = self.journal().begin(self.level, &plan.name, plan.takes_none())?;
         if plan.holds_thread {
             self.journal().block_thread();

@@ -80,6 +80,11 @@ impl Letter {
         Self { lacks_id: true, ..letter }.with_terms(|terms| terms.is_task = true)
     }
 
+    /// Returns its actor, its method, and the encoding of its arguments.
+    pub(crate) fn receiver(&self) -> (&ActorKey, &str, &str) {
+        (&self.to, &self.method, &self.encoding)
+    }
+
     /// Gives a task an id. The jobs of one task and id run one at a time, in order.
     pub fn id(mut self, id: impl Into<Text>) -> Self {
         (self.to.actor_id, self.lacks_id) = (id.into(), false);

@@ -41,7 +41,11 @@ impl Threads {
         drop(messages::enqueue(caller, letter).idempotency_key(id.to_string()).timeout(millis(5_000)).await);
     }
 
-    async fn work(run: Arc<Run>, silo: SiloId, mut job: HostAssignment<Self>) -> Option<HostAssignment<Self>> {
+    async fn work(
+        run: Arc<Run>,
+        silo: SiloId,
+        mut job: HostAssignment<Self>,
+    ) -> Option<HostAssignment<Self>> {
         let mut request = match job.take_work()? {
             host::Work::Start => return job.started((), TurnChanges::default()),
             host::Work::Interleaved(request) => request,

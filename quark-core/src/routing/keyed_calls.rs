@@ -134,10 +134,7 @@ fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<Box<E
 }
 
 async fn attempt(router: &Router, request: Result<Box<Envelope>>, left: Duration) -> Result<Bytes> {
-    router
-        .call(request?, Some(left))
-        .await
-        .and_then(|mut response| response.take_result())
+    router.call(request?, Some(left)).await.and_then(|mut response| response.take_result())
 }
 
 pub(crate) fn key_for_handler(actor_type: &str) -> Error {

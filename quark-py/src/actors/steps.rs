@@ -24,7 +24,7 @@ use crate::values::retry_policy;
 pub(crate) struct Plan<'py> {
     name: Bound<'py, PyAny>,
     kind: String,
-    /// How long a wait takes, or its end in seconds since 1970.
+    /// How long a wait or a call may take, or the end of a wait in seconds since 1970.
     seconds: Option<f64>,
     retry: Option<Bound<'py, PyAny>>,
     timeout: Bound<'py, PyAny>,
@@ -82,6 +82,7 @@ impl Plan<'_> {
         let limits = self.limits.iter().map(limit).collect::<PyResult<Vec<_>>>()?;
         (plan.has_undo, plan.limit) = (self.has_undo, limits.into_iter().reduce(Limit::also));
         plan.child = self.child.map(|child| letter(child, inherited(self.origin.as_ref()))).transpose()?;
+        plan.call_timeout = time.filter(|_| kind == StepKind::Call);
         plan.signal = self.signal.map(|signal| args::text("signal", &signal)).transpose()?;
         plan.if_past = self.if_past.map(|choice| if choice == "skip" { IfPast::Skip } else { IfPast::Run });
         Ok(plan)

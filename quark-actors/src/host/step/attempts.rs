@@ -31,11 +31,7 @@ impl StepAttempt for Shared {
 impl Shared {
     /// Returns `None` if the step has ended without an attempt, or must ask again.
     pub(super) async fn begin_attempt(&self) -> Result<Option<Next>> {
-        if let Some(due) = self.entry(EntryKind::Attempt).and_then(|entry| entry.due()) {
-            Box::pin(self.wait(Some(due), None)).await?;
-        }
-        self.check_may_run().await?;
-        self.check_races().await?;
+        self.outwait_pause().await?;
         if let Some(limit) = &self.plan.limit {
             self.job().report(Event::WaitsForLimit);
             Box::pin(self.wait_for_slots(limit)).await?;
@@ -80,6 +76,15 @@ impl Shared {
         *self.lateness() = Lateness::InTime;
         *self.round.lock().expect("no panic while locked") = Round::Running(self.now());
         Ok(Some(Next::Run))
+    }
+
+    /// Waits until the next attempt is due, and neither a verdict nor a race holds it back.
+    pub(super) async fn outwait_pause(&self) -> Result<()> {
+        if let Some(due) = self.entry(EntryKind::Attempt).and_then(|entry| entry.due()) {
+            Box::pin(self.wait(Some(due), None)).await?;
+        }
+        self.check_may_run().await?;
+        self.check_races().await
     }
 
     /// Within a race, each attempt is stored, because a loser finishes the one that has begun, and gets no other.
@@ -168,7 +173,7 @@ impl Shared {
         self.journal().end_attempt(self.number, &self.path, has_succeeded);
     }
 
-    async fn store_report(&self, report: Report, began: SystemTime) -> Result<()> {
+    pub(super) async fn store_report(&self, report: Report, began: SystemTime) -> Result<()> {
         if self.entry(EntryKind::Outcome).is_some() {
             // Its turn has stored it.
             self.report_recovery();

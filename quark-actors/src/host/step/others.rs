@@ -20,7 +20,7 @@ impl Shared {
     /// Returns `None` if the step has ended.
     pub(super) async fn wait_for_child(&self) -> Result<Option<Next>> {
         self.check_may_run().await?;
-        if let Some(child) = self.child.clone().filter(|_| self.entry(EntryKind::Begun).is_none()) {
+        if let Some(child) = self.child.get().cloned().filter(|_| self.entry(EntryKind::Begun).is_none()) {
             self.check_races().await?;
             if let Some(limit) = &self.plan.limit {
                 self.wait_for_slots(limit).await?;
@@ -191,7 +191,7 @@ impl Shared {
             job.body().parent.iter().flat_map(|parent| parent.ancestors.iter().chain([&parent.job]));
         let relatives = relatives.filter_map(|id| id.parse().ok()).map(|id: JobId| id.message());
         let family = relatives.chain(job.body().parent.as_ref().map(|_| job.id().message()));
-        let child = self.child.as_ref().map(|_| job.journal().child_id(&self.path).to_string());
+        let child = self.child.get().map(|_| job.journal().child_id(&self.path).to_string());
         Standing {
             is_returning: self.entry(EntryKind::Freed).is_some_and(|freed| freed.is_returned_slot()),
             child: child.unwrap_or_default(),

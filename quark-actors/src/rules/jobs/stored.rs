@@ -1,7 +1,7 @@
 //! A job as it was read from its row, and the rows that change it. They require that it still has that version.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -27,7 +27,6 @@ use crate::values::job_policy::JobPolicy;
 use crate::values::letter::{Body, Parent, StartKey};
 use crate::values::start_options::IfExists;
 use crate::values::step_failed::JobError;
-
 
 /// How far a job has come in its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -38,7 +38,6 @@ from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import name_of, problem, shortened
-from .called_jobs import after_check
 from .step_levels import Level
 from .step_options import Undo
 
@@ -145,7 +144,10 @@ class Work:
 
     kind = "function"
     undo: Optional[Undo] = None
+    #: The job that the step starts. For a call: the method, if that may be a job.
     child: Optional[Letter] = None
+    #: The timeout of such a call.
+    seconds: Optional[float] = None
 
     def __init__(
         self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any]
@@ -328,7 +330,11 @@ def _store_in_turn(step: _quark.OpenStep, result: bytes) -> bytes:
 
 
 class CallWork(Work):
-    """A method of a proxy, which is called with the step's id as the key."""
+    """A method of a proxy, which is called with the step's id as the key.
+
+    A proxy without a class does not know whether its method is a job. If the proxy is of the job's own silo, the core
+    finds that out, and makes such a step a child.
+    """
 
     kind = "call"
 
@@ -345,6 +351,9 @@ class CallWork(Work):
             raise InvalidArgumentError(
                 f"function={target.method.full_name!r}: answers in parts; read them in a function of your own"
             )
+        if target.is_job or target.method is None and target.caller._native is level.actor.silo._native:
+            self.child = letter_for(target, values, names)
+            self.seconds = None if target.timeout is None else _quark.waiting_time("timeout", target.timeout)
 
     def annotation(self) -> Any:
         annotation = EMPTY if self._target.method is None else self._target.method.signature.return_annotation
@@ -357,10 +366,7 @@ class CallWork(Work):
         step.begins()
         target = self._target
         options = {"timeout": target.timeout, "encoding": target.encoding, "idempotency_key": step.attempt[1]}
-        call = functools.partial(
-            target.caller.call, target.actor_type, target.actor_id, target.name, self._payload, **options
-        )
-        return after_check(target, step.name, call)
+        return target.caller.call(target.actor_type, target.actor_id, target.name, self._payload, **options)
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         call = functools.partial(self._call, step)
@@ -369,13 +375,20 @@ class CallWork(Work):
         )
 
     def encoded(self, step: _quark.OpenStep, result: Any, results: Results) -> bytes:
-        target, annotation = self._target, results.annotation
-        if annotation is type(None) or not (result or target.encoding == "raw"):
-            return super().encoded(step, None, results)
-        return super().encoded(step, self._decoded(step, result, annotation), results)
+        return super().encoded(step, self._decoded(result, results.annotation), results)
 
-    def _decoded(self, step: _quark.OpenStep, result: Any, annotation: Any) -> Any:
+    def encoded_from_child(self, step: _quark.OpenStep, result: bytes, results: Results) -> bytes:
+        """The same for the result of a child, which no further attempt would change."""
+        try:
+            value = self._decoded(result, results.annotation)
+        except Exception as error:
+            raise Misfit(f"the result of the child {step.name!r} does not fit: {problem(error)}") from error
+        return super().encoded(step, value, results)
+
+    def _decoded(self, result: Any, annotation: Any) -> Any:
         target = self._target
+        if annotation is type(None) or not (result or target.encoding == "raw"):
+            return None
         return checked(f"{target.actor_type}.{target.name}", result_converter(annotation, target.encoding))(result)
 
 
@@ -383,18 +396,6 @@ class ChildWork(CallWork):
     """A task or a job of a proxy, which is started once."""
 
     kind = "child"
-
-    def __init__(
-        self, level: Level, function: Any, target: Target, values: Sequence[Any], names: Mapping[str, Any]
-    ) -> None:
-        super().__init__(level, function, target, values, names)
-        self.child = letter_for(target, values, names)
-
-    def _decoded(self, step: _quark.OpenStep, result: Any, annotation: Any) -> Any:
-        try:
-            return super()._decoded(step, result, annotation)
-        except Exception as error:
-            raise Misfit(f"the result of the child {step.name!r} does not fit: {problem(error)}") from error
 
 
 class StartWork(Work):

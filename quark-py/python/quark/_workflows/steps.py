@@ -49,7 +49,7 @@ from .step_levels import (
     running_task,
 )
 from .step_options import Limit, Undo
-from .step_work import Misfit, Unstorable, Withdrawn, Work, end_of, results_of, returned_by, work_of
+from .step_work import CallWork, Misfit, Unstorable, Withdrawn, Work, end_of, results_of, returned_by, work_of
 
 if TYPE_CHECKING:
     import asyncio
@@ -272,13 +272,14 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         if level.before_step is not None:
             level.before_step(self._plan.name)
         level.begun.add(self._plan.name)
-        if (self._is_wait or self._plan.child) and (effect := effect_so_far()) is not None:
+        waits = self._is_wait or self._plan.kind == "child"
+        if waits and (effect := effect_so_far()) is not None:
             text = (
                 "%s %s outside of steps at %s, and then waits in %r; "
                 "after the wait it does so again, so make that a step"
             )
             warn_once(effect[1], text, level.actor.type_name, *effect, self._plan.name)
-        if self._is_wait or self._plan.child:
+        if waits:
             check_unchanged()
         if task is not None:
             self._plan.is_in_branch = level.has_branches(task)
@@ -344,7 +345,8 @@ class Step(_Entry[_Result]):
     """A step that runs when it is awaited, unless its outcome is stored. Returned by :func:`step`."""
 
     def __init__(self, level: Level, name: str, work: Work) -> None:
-        super().__init__(level, _Plan(name, work.kind, child=work.child, origin=work.child and requests.current.get()))
+        origin = work.child and requests.current.get()
+        super().__init__(level, _Plan(name, work.kind, work.seconds, child=work.child, origin=origin))
         self._work = work
 
     def retry(self, policy: Retry) -> "Self":
@@ -411,18 +413,19 @@ class Step(_Entry[_Result]):
         return result
 
     def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
+        """`given` is the result of a child, and None for an attempt."""
         level, before = self._level_of_attempt(step), contextvars.copy_context()
         token, level.thread = running_step.set(level), threading.get_ident()
         try:
-            if self._work.child:
-                return self._work.encoded(step, given, self._results)
+            if given is not None:
+                return cast(CallWork, self._work).encoded_from_child(step, given, self._results)
             result = self._work.run_blocking(step, self._results, self._plan.timeout)
             level.check_awaited(is_over=True)
             return result
         except Discarded:
             return False
         except Exception as error:
-            if self._work.child and isinstance(error, Misfit):
+            if given is not None and isinstance(error, Misfit):
                 raise
             return self._failed(level, error)
         finally:
@@ -437,7 +440,7 @@ class Step(_Entry[_Result]):
 
     async def _do(self, step: _quark.OpenStep, given: Any, loop: "asyncio.AbstractEventLoop") -> _Report:
         asyncio, bridge = _asynchronous()
-        if self._work.child:
+        if given is not None:
             return self._do_blocking(step, given)
         # In a task of its own, so that a cancellation from outside is told from one that the function raises.
         level = self._level_of_attempt(step)

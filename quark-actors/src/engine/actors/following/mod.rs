@@ -11,7 +11,7 @@ mod window;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::{CallKey};
+use quark_core::host::CallKey;
 use quark_core::{Caller, Error, ErrorKind, Request, Result};
 
 pub(crate) use self::feeds::Feeds;
