@@ -139,7 +139,7 @@ listed! {
     /// Something that neither program nor faults bring about directly, and that a rule needs to be put to the test.
     Situation {
         NoStore,
-        ReleasedTraits,
+        BasicTraits,
         Commits,
         /// Several commits in one operation of the store.
         Batch,
@@ -273,7 +273,7 @@ listed! {
 pub(crate) enum Storage {
     None,
     /// Only `Store` and `ReminderStore`, which have no tombstones.
-    ReleasedTraits,
+    BasicTraits,
     Commits {
         batches_at_once: Option<usize>,
     },
@@ -317,7 +317,7 @@ impl Plan {
         let stresses_flows = one_in(3);
         let storage = match fastrand::u8(..10) {
             0 if !counts_runs && !stresses_flows => Storage::None,
-            1..4 if !counts_runs && !stresses_flows => Storage::ReleasedTraits,
+            1..4 if !counts_runs && !stresses_flows => Storage::BasicTraits,
             _ => Storage::Commits { batches_at_once: pick(&[None, Some(1), Some(2)]) },
         };
         // Tasks draw no number, so that the seeds with rare situations keep their runs.
