@@ -67,7 +67,7 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     let run = Run::new(plan, is_traced);
     run.count(match run.plan().storage {
         Storage::None => Situation::NoStore,
-        Storage::BasicTraits => Situation::ReleasedTraits,
+        Storage::BasicTraits => Situation::BasicTraits,
         Storage::Commits { .. } => Situation::Commits,
     });
     if run.plan().has(Feature::Haste) {

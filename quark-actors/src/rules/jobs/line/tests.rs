@@ -1,6 +1,5 @@
 //! Each state of a job against each command.
 
-use prost::Message as _;
 use quark_core::{TransportConfig, View};
 
 use super::*;
@@ -11,7 +10,6 @@ use crate::storage::ActorKey;
 use crate::storage::jobs::WholeJob;
 use crate::storage::queues::{MessageId, Queue};
 use crate::values::letter::{Body, Letter, Parent};
-use crate::values::start_options::Terms;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const OLD: MessageId = MessageId(1);
