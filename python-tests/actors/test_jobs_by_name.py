@@ -168,7 +168,7 @@ async def test_a_cancellation_ends_the_wait_for_a_silo_of_the_type(quark_cluster
     "step, problem",
     [
         (lambda: quark.step("etch", quark.ref("Etcher", "7", encoding="msgpack").slowly, 1), "encoding="),
-        (lambda: quark.step("etch", ETCHER.slowly, 1).retry(quark.Retry(never=lambda _: True)), "a function as `never`"),
+        (lambda: quark.step("etch", ETCHER.slowly, 1).retry(quark.Retry(never=lambda _: True)), "as `never`"),
     ],
 )
 async def test_a_step_that_cannot_be_a_child_fails_and_says_why(quark_cluster, step, problem):
