@@ -154,7 +154,7 @@ impl StoredJob {
         &self.progress.history
     }
 
-    pub(super) fn progress(&self) -> &JobProgress {
+    pub(crate) fn progress(&self) -> &JobProgress {
         &self.progress
     }
 

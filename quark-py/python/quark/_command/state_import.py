@@ -36,7 +36,7 @@ class Import:
         self._rows, self._records, self._replace = _quark.Rows(store), _quark.RecordImport(store, replace), replace
         self._written = self._kept = self._bytes = 0
         self._waiting: List[_Line] = []
-        #: The rows in which an earlier release has the jobs of the last actor. They are converted together.
+        #: The rows in which an old export has the jobs of the last actor. They are converted together.
         self._old_jobs: List[_Line] = []
         self._kept_jobs = 0
         #: The actor of the last state, and those of its collections that no line has named since it was replaced.
