@@ -1,4 +1,4 @@
-//! Partition numbers and the escaping of stored names. Frozen: a change would hide the states written by earlier releases.
+//! Partition numbers and the escaping of stored names. Frozen: a change would hide the states that are stored.
 
 use std::borrow::Cow;
 

@@ -62,9 +62,8 @@ pub(crate) enum EntryKind {
     Handled = 13,
     /// For the job, beside its verdict: its number is a [`Dismissal`].
     Dismissed = 14,
-    /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its id, and no step. The first of
-    /// a name is also stored under that alone, where Quark 0.3.0 finds it. With a [`Misfit`] as its number, it is a remark on
-    /// that signal, which earlier releases take for a repetition.
+    /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its id, and no step. With a
+    /// [`Misfit`] as its number, it is a remark on that signal.
     Signal = 15,
     /// For the job: an operator has paused it or, with an even number, resumed it.
     Pause = 16,

@@ -139,7 +139,7 @@ impl Starter<'_> {
         let mut starts = Starts::default();
         for order in orders {
             let single = Starts::single(order.letter(), None, true).expect("it is valid");
-            for id in single.ids_before_commit() {
+            for id in single.ids() {
                 starts.add_committed(order.letter(), None, id, true).expect("it is valid");
             }
         }

@@ -57,7 +57,7 @@ def _hint(error: BaseException, options: Optional[Options]) -> str:
     if isinstance(error, errors.HandlerFailedError) and not _is_logged(error):
         return ""
     if isinstance(error, errors.IncompatibleError) and " release" in error.message:
-        return ""  # It says what to do with the jobs of an earlier release.
+        return ""  # It says how to update the store.
     for kind, hint in _HINTS:
         if options is not None and isinstance(error, kind):
             refused = any(word in str(error) for word in _REFUSALS)
