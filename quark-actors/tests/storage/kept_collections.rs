@@ -91,15 +91,6 @@ impl Stores {
     }
 }
 
-/// Writes what the files have.
-pub(crate) async fn write(url: &str) -> Silo {
-    let silo = start(url).await;
-    let room = Room::at(&silo, "7:a");
-    room.fill(20).await.unwrap();
-    room.tidy().await.unwrap();
-    silo
-}
-
 /// Runs a silo on a store that has the kept rows.
 pub(crate) async fn go_on(url: &str) {
     let silo = start(url).await;

@@ -202,14 +202,6 @@ pub(crate) async fn take_effect(store: &Arc<dyn Store>) {
     }
 }
 
-/// Writes the kept rows to a store.
-pub(crate) async fn copy_to(other: &dyn Store) {
-    let (folder, kept) = (Folder::new(), std::fs::read_to_string(testdata(SQL)).unwrap());
-    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
-    Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&kept).unwrap();
-    change(other, &ann(), rows(&*fenced(store(&sqlite_url(&folder))).await).await).await.unwrap();
-}
-
 #[tokio::test]
 async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
     let (folder, server) = kept(&[[SQL, REDIS]]).await;
