@@ -2,7 +2,8 @@
 #   kubectl create secret generic quark-postgres --from-literal=url='postgresql://USER:PASSWORD@db.example.org/DATABASE?sslmode=verify-full'
 #   kubectl apply -f kubernetes.yaml
 #   kubectl exec deploy/quark-worker -- quark status
-# Run kubernetes-check.yaml before each deploy.
+# Run kubernetes-check.yaml before each deploy. For a release of Quark with a new format of the store, scale to 0 first:
+# docs/operating/production.md has the steps under "Updating Quark".
 apiVersion: apps/v1
 kind: Deployment
 metadata:
