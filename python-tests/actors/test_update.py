@@ -1,0 +1,356 @@
+"""Follows the steps under "Updating Quark" in the manual, with processes of the last release and of this one."""
+
+import asyncio
+import contextlib
+import json
+import os
+import secrets
+import shutil
+import signal
+import sqlite3
+import sys
+from collections import Counter
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+import redis
+
+from programs import LIMIT, Program
+from support import OwnRedis, eventually, postgres_program, until
+
+OLD, NEW = os.environ.get("QUARK_TEST_RELEASED_PYTHON"), sys.executable
+
+pytestmark = [
+    pytest.mark.one_python,
+    pytest.mark.slow,
+    pytest.mark.skipif(not OLD, reason="the released commit is not in this clone"),
+]
+on_each_store = pytest.mark.parametrize("kind", ["sqlite", "redis", "postgres"])
+on_postgres = pytest.mark.parametrize("kind", ["postgres"])
+
+FORMATS = {"sqlite": (2, 3), "redis": (2, 3), "postgres": (13, 14)}
+READY = "running record, order"
+UPDATED = "the store is updated"
+UNFINISHED = "IncompatibleError: .*has not ended; a worker"
+
+
+class Refused(Exception):
+    """Has the class and the message of a client's error."""
+
+
+class Client:
+    def __init__(self, process):
+        self.process = process
+
+    async def __call__(self, expression):
+        self.process.stdin.write(f"{expression}\n".encode())
+        answer = json.loads(await asyncio.wait_for(self.process.stdout.readline(), LIMIT))
+        if "error" in answer:
+            raise Refused(answer["error"])
+        return answer["value"]
+
+    async def refuses(self, expression, pattern):
+        with pytest.raises(Refused, match=pattern):
+            await self(expression)
+
+    async def stop(self):
+        self.process.stdin.close()
+        await asyncio.wait_for(self.process.wait(), LIMIT)
+
+
+class Shop:
+    """One installation of `updated_shop.py`: its folder, its store and its processes."""
+
+    def __init__(self, kind, url, folder, processes):
+        self.kind, self.url, self.folder, self._processes = kind, url, folder, processes
+        self._variables = {"QUARK_STORAGE": url}
+        shutil.copy(Path(__file__).with_name("updated_shop.py"), folder / "shop.py")
+        (folder / "ledger").touch()
+
+    async def run(self, *command):
+        program = Program(*command, folder=self.folder, variables=self._variables)
+        return await self._processes.enter_async_context(program)
+
+    async def quark(self, python, *arguments):
+        return await self.run(python, "-m", "quark", *arguments)
+
+    async def worker(self, python):
+        return await self.quark(python, "run", "shop")
+
+    async def client(self, python):
+        pipes = {"stdin": asyncio.subprocess.PIPE, "stdout": asyncio.subprocess.PIPE, "limit": 1 << 20}
+        variables = {**os.environ, **self._variables}
+        client = Client(await asyncio.create_subprocess_exec(python, "shop.py", cwd=self.folder, env=variables, **pipes))
+        self._processes.push_async_callback(client.stop)
+        return client
+
+    async def left_by_the_release(self, labels):
+        """Starts a job for each label, which is also its key. Returns their ids."""
+        if self.kind == "postgres":
+            await (await self.schema(OLD)).ends()
+        client = await self.client(OLD)
+        ids = await client(f"start_many({labels})")
+        await client.stop()
+        return ids
+
+    async def schema(self, python, url=None):
+        script = '"$0" -m quark schema | "$1" --no-psqlrc "$2"'
+        return await self.run("sh", "-c", script, python, str(postgres_program("psql")), url or self.url)
+
+    def ledger(self):
+        return Counter((self.folder / "ledger").read_text().splitlines())
+
+    async def has_run(self, labels):
+        await until("the jobs have run", lambda: set(labels) <= set(self.ledger()), LIMIT)
+
+    async def has_run_once(self, labels, *workers):
+        """Stops the workers. No other job has run, and none is left that could."""
+        await self.has_run(labels)
+        for worker in workers:
+            await stop(worker)
+        assert self.ledger() == Counter(labels)
+        listed = await (await self.quark(NEW, "jobs", "list", "--json")).ends()
+        assert {json.loads(line)["status"] for line in listed.splitlines()} == {"done"}
+
+    @property
+    def both_formats(self):
+        found, needed = FORMATS[self.kind]
+        return f"IncompatibleError: .*has format {found}, and this release needs format {needed}; stop all processes"
+
+    def sql(self, statement, *values):
+        if self.kind == "postgres":
+            connection = psycopg.connect(self.url, autocommit=True)
+        else:
+            connection = sqlite3.connect(self.url.removeprefix("sqlite:"), isolation_level=None)
+        with contextlib.closing(connection):
+            cursor = connection.execute(statement, values)
+            return cursor.fetchall() if cursor.description else None
+
+    def contents(self):
+        """Returns all rows of the store, without those of the membership."""
+        if self.kind == "redis":
+            with redis.Redis.from_url(self.url) as server:
+                read = {b"string": server.get, b"hash": server.hgetall, b"zset": lambda key: server.zrange(key, 0, -1)}
+                return {key: read[server.type(key)](key) for key in server.keys("quark:{*")}
+        if self.kind == "postgres":
+            tables = [f"quark.{name}" for name in "format actor answer queue message job entry".split()]
+        else:
+            tables = [name for (name,) in self.sql("SELECT name FROM sqlite_master WHERE type = 'table'")]
+        return {table: Counter(self.sql(f"SELECT * FROM {table}")) for table in tables}
+
+    def has_converted_a_key(self):
+        if self.kind == "redis":
+            with redis.Redis.from_url(self.url) as server:
+                tables = (key for key in server.keys("quark:{00?}:answer-rows"))
+                return any(b" \0" in row[:24] for table in tables for row in server.hvals(table))
+        table = "quark.answer" if self.kind == "postgres" else "answer"
+        return any(body[:1] == b"\0" for (body,) in self.sql(f"SELECT body FROM {table}"))
+
+    def damage(self, job):
+        task, id, number = job.split(":")
+        if self.kind == "redis":
+            with redis.Redis.from_url(self.url) as server:
+                [key] = server.keys(f"quark:*:job:{task}:{id}:{number}")
+                server.hset(key, "body", b"\xff\xff")
+        elif self.kind == "postgres":
+            self.sql("UPDATE quark.job SET body = %s WHERE id = %s", b"\xff\xff", id)
+        else:
+            self.sql("UPDATE job_value SET body = ? WHERE journal = (SELECT journal FROM job WHERE id = ?)", b"\xff\xff", id)
+
+
+async def stop(worker):
+    worker.process.terminate()
+    await worker.ends()
+
+
+async def fails(program, pattern):
+    await program.shows(pattern)
+    assert await asyncio.wait_for(program.process.wait(), LIMIT) != 0, program.output
+
+
+@pytest.fixture
+def url(kind, tmp_path, request):
+    if kind == "sqlite":
+        yield f"sqlite:{tmp_path}/jobs.db"
+    elif kind == "redis":
+        with OwnRedis() as server:
+            yield server.url
+    else:
+        server, name = request.getfixturevalue("postgres_url"), f"update_{secrets.token_hex(6)}"
+        with psycopg.connect(server, autocommit=True) as connection:
+            connection.execute(f"CREATE DATABASE {name}")
+            yield urlsplit(server)._replace(path=name).geturl()
+            connection.execute(f"DROP DATABASE {name} WITH (FORCE)")
+
+
+@pytest.fixture
+async def shop(kind, url, tmp_path):
+    async with contextlib.AsyncExitStack() as processes:
+        yield Shop(kind, url, tmp_path, processes)
+
+
+@on_each_store
+@pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
+async def test_a_new_worker_updates_only_after_the_old_one_has_ended_and_each_job_runs_once(shop, end):
+    old_worker, old, new = await shop.worker(OLD), await shop.client(OLD), await shop.client(NEW)
+    await old_worker.shows(READY)
+    ids = {"done": await old("start('done', key='done')")}
+    order = await old("order.start('tea').id")
+
+    async def has_settled():
+        return await old(f"[quark.find_job(id).status() for id in {[ids['done'], order]}]") == ["done", "waiting"]
+
+    await eventually(has_settled)
+    await fails(await shop.worker(NEW), "workers of that format are alive|other processes have the file open")
+    await new.refuses("start('too early')", shop.both_formats)
+    assert await old("record.start('beside the refusal').result()") == "beside the refusal"
+
+    old_worker.process.send_signal(end)
+    await old_worker.process.wait()
+    await old("start('plain')")
+    ids["keyed"] = await old("start('keyed', key='keyed')")
+    [ids["many"]] = await old("start_many(['many'])")
+    if shop.kind == "postgres":
+        ids["in transaction"] = await old("start_in_transaction('in transaction', key='in transaction')")
+    await old.stop()
+
+    worker = await shop.worker(NEW)
+    await worker.shows(UPDATED)
+    for key, id in ids.items():
+        assert await new(f"start({key!r}, key={key!r})") == id
+        await new.refuses(f"start('other', key={key!r})", "other arguments")
+        assert await new(f"quark.find_job({id!r}).result()") == key
+        if shop.kind == "postgres":
+            assert await new(f"start_in_transaction({key!r}, key={key!r})") == id
+    await new(f"quark.find_job({order!r}).signal('paid')")
+    await new("start('new')")
+    await shop.has_run_once([*ids, "beside the refusal", "plain", "tea reserved", "tea shipped", "new"], worker)
+
+
+@on_each_store
+async def test_old_processes_that_still_run_or_start_later_get_an_error_and_store_nothing(shop):
+    labels = ["left", "direct"]
+    await shop.left_by_the_release(labels[:1])
+    old, starts = await shop.client(OLD), ["start('late')", "start('late', key='late')", "start_many(['a', 'b'])"]
+    await old("start('direct')")
+    if shop.kind == "postgres":
+        labels.append("in transaction")
+        await old("start_in_transaction('in transaction')")
+        starts += ["start_in_transaction('late')", "start_in_transaction('late', key='late')"]
+    if shop.kind == "sqlite":
+        before = shop.contents()
+        await fails(await shop.worker(NEW), "while other processes have the file open; stop them")
+        assert shop.contents() == before
+        await old.stop()
+
+    worker = await shop.worker(NEW)
+    await shop.has_run_once(labels, worker)
+    before = shop.contents()
+    later = await shop.client(OLD)
+    for client in [later] if shop.kind == "sqlite" else [old, later]:
+        # The first error may make a client try another way.
+        for start in starts * 2:
+            await client.refuses(start, "format|WRONGTYPE")
+    await fails(await shop.worker(OLD), "format")
+    assert shop.contents() == before
+
+
+@on_each_store
+async def test_two_workers_at_once_complete_an_update_that_was_killed(shop):
+    labels = [f"job {number}" for number in range(600)]
+    ids, new = await shop.left_by_the_release(labels), await shop.client(NEW)
+    await new.refuses("start('too early')", shop.both_formats)
+    killed = await shop.worker(NEW)
+    await killed.shows("is being updated")
+
+    async def has_begun():
+        with pytest.raises(Refused, match="IncompatibleError") as refusal:
+            await new("start('too early')")
+        return "has not ended" in str(refusal.value)
+
+    await eventually(has_begun)
+    await until("a key is converted", shop.has_converted_a_key)
+    killed.process.kill()
+    await killed.process.wait()
+    await new.refuses("start('too early')", UNFINISHED)
+    assert not shop.ledger()
+
+    workers = [await shop.worker(NEW), await shop.worker(NEW)]
+    for worker in workers:
+        await worker.shows(READY)
+    assert await new(f"start_many({labels})") == ids
+    await shop.has_run_once(labels, *workers)
+
+
+@on_each_store
+async def test_the_log_names_a_damaged_job_and_the_others_run(shop):
+    _, damaged, _ = await shop.left_by_the_release(["before", "damaged", "after"])
+    shop.damage(damaged)
+    worker = await shop.worker(NEW)
+    await worker.shows(f"a job is damaged in the store.*`quark jobs forget`.*{damaged}")
+    await worker.shows(READY)
+    await (await shop.quark(NEW, "jobs", "forget", damaged)).ends()
+    await shop.has_run_once(["before", "after"], worker)
+
+
+@on_postgres
+async def test_the_owner_runs_the_script_for_workers_with_another_role(shop):
+    [id] = await shop.left_by_the_release(["left"])
+    role = f"shop_{secrets.token_hex(6)}"
+    shop.sql(f"CREATE ROLE {role}")
+    for grant in [
+        "USAGE ON SCHEMA quark",
+        "SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA quark",
+        "TRUNCATE ON quark.link",
+        "USAGE ON ALL SEQUENCES IN SCHEMA quark",
+        "EXECUTE ON ALL FUNCTIONS IN SCHEMA quark",
+    ]:
+        shop.sql(f"GRANT {grant} TO {role}")
+    as_role = ("run", "shop", "--storage", f"{shop.url}{'&' if '?' in shop.url else '?'}options=-crole%3D{role}")
+    new, old_worker = await shop.client(NEW), await shop.quark(OLD, *as_role)
+    await shop.has_run(["left"])
+
+    await (await shop.schema(NEW)).shows("ERROR: .*format 13, and workers of that format are alive")
+    await stop(old_worker)
+    await shop.left_by_the_release(["queued"])
+    await fails(await shop.quark(NEW, *as_role), r"only the owner of its tables .* `quark schema \| psql")
+    await new.refuses("start('too early')", shop.both_formats)
+    await new.refuses("start_in_transaction('too early')", "IncompatibleError: .*format 14.*stop all processes")
+
+    assert "ERROR" not in await (await shop.schema(NEW)).ends()
+    await new.refuses("start('too early')", UNFINISHED)
+    await new.refuses("start_in_transaction('left', key='left')", UNFINISHED)
+    worker = await shop.quark(NEW, *as_role)
+    await worker.shows(UPDATED)
+    assert await new("start_in_transaction('left', key='left')") == id
+    await shop.has_run_once(["left", "queued"], worker)
+
+
+@on_postgres
+async def test_migrate_of_django_updates_the_store_without_a_worker(shop):
+    given = psycopg.conninfo.conninfo_to_dict(shop.url)
+    database = {"ENGINE": "django.db.backends.postgresql", "NAME": given.pop("dbname")}
+    database.update({name.upper(): given[name] for name in ("host", "port", "user", "password") if name in given})
+    settings = f"SECRET_KEY = 'test'\nINSTALLED_APPS = ['quark.django']\nDATABASES = {{'default': {database}}}\n"
+    (shop.folder / "settings.py").write_text(settings)
+
+    async def migrate(python):
+        return await shop.run(python, "-m", "django", "migrate", "--settings", "settings")
+
+    await (await migrate(OLD)).ends()
+    old_worker, old, new = await shop.worker(OLD), await shop.client(OLD), await shop.client(NEW)
+    await old_worker.shows(READY)
+    await fails(await migrate(NEW), "format 13, and workers of that format are alive")
+    await stop(old_worker)
+    id = await old("start_in_transaction('left', key='left')")
+    await old.stop()
+    await new.refuses("start('too early')", shop.both_formats)
+
+    await (await migrate(NEW)).ends()
+    assert await new("start('left', key='left')") == id
+    await new("start_in_transaction('new', key='new')")
+    worker = await shop.worker(NEW)
+    await shop.has_run_once(["left", "new"], worker)
+    assert UPDATED not in worker.output
