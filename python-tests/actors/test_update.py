@@ -31,6 +31,8 @@ on_each_store = pytest.mark.parametrize("kind", ["sqlite", "redis", "postgres"])
 on_postgres = pytest.mark.parametrize("kind", ["postgres"])
 
 FORMATS = {"sqlite": (2, 3), "redis": (2, 3), "postgres": (13, 14)}
+#: Seconds for which a start tries again before it raises the error of its store.
+START_TIMEOUT = 30
 READY = "running record, order"
 UPDATED = "the store is updated"
 UNFINISHED = "IncompatibleError: .*has not ended; a worker"
@@ -46,7 +48,7 @@ class Client:
 
     async def __call__(self, expression):
         self.process.stdin.write(f"{expression}\n".encode())
-        answer = json.loads(await asyncio.wait_for(self.process.stdout.readline(), LIMIT))
+        answer = json.loads(await asyncio.wait_for(self.process.stdout.readline(), START_TIMEOUT + LIMIT))
         if "error" in answer:
             raise Refused(answer["error"])
         return answer["value"]
@@ -82,7 +84,9 @@ class Shop:
     async def client(self, python):
         pipes = {"stdin": asyncio.subprocess.PIPE, "stdout": asyncio.subprocess.PIPE, "limit": 1 << 20}
         variables = {**os.environ, **self._variables}
-        client = Client(await asyncio.create_subprocess_exec(python, "shop.py", cwd=self.folder, env=variables, **pipes))
+        client = Client(
+            await asyncio.create_subprocess_exec(python, "shop.py", cwd=self.folder, env=variables, **pipes)
+        )
         self._processes.push_async_callback(client.stop)
         return client
 
@@ -157,7 +161,9 @@ class Shop:
         elif self.kind == "postgres":
             self.sql("UPDATE quark.job SET body = %s WHERE id = %s", b"\xff\xff", id)
         else:
-            self.sql("UPDATE job_value SET body = ? WHERE journal = (SELECT journal FROM job WHERE id = ?)", b"\xff\xff", id)
+            self.sql(
+                "UPDATE job_value SET body = ? WHERE journal = (SELECT journal FROM job WHERE id = ?)", b"\xff\xff", id
+            )
 
 
 async def stop(worker):
@@ -170,10 +176,10 @@ async def fails(program, pattern):
     assert await asyncio.wait_for(program.process.wait(), LIMIT) != 0, program.output
 
 
-@pytest.fixture
-def url(kind, tmp_path, request):
+@contextlib.contextmanager
+def empty_store(kind, folder, request):
     if kind == "sqlite":
-        yield f"sqlite:{tmp_path}/jobs.db"
+        yield f"sqlite:{folder}/jobs.db"
     elif kind == "redis":
         with OwnRedis() as server:
             yield server.url
@@ -185,10 +191,37 @@ def url(kind, tmp_path, request):
             connection.execute(f"DROP DATABASE {name} WITH (FORCE)")
 
 
+@contextlib.asynccontextmanager
+async def new_shop(kind, folder, request):
+    folder.mkdir()
+    with empty_store(kind, folder, request) as url:
+        async with contextlib.AsyncExitStack() as processes:
+            yield Shop(kind, url, folder, processes)
+
+
 @pytest.fixture
-async def shop(kind, url, tmp_path):
-    async with contextlib.AsyncExitStack() as processes:
-        yield Shop(kind, url, tmp_path, processes)
+async def shop(kind, tmp_path, request):
+    async with new_shop(kind, tmp_path / kind, request) as shop:
+        yield shop
+
+
+@pytest.fixture
+def on_all_stores_at_once(tmp_path, request, postgres_url):
+    """Runs a test that mostly waits, for a lease or a timeout."""
+
+    async def on_one(test, kind):
+        async with new_shop(kind, tmp_path / kind, request) as shop:
+            await test(shop)
+
+    async def on_all(test):
+        outcomes = await asyncio.gather(*(on_one(test, kind) for kind in FORMATS), return_exceptions=True)
+        for kind, error in zip(FORMATS, outcomes):
+            if error:
+                print(f"on {kind}: {error!r}")
+        for error in filter(None, outcomes):
+            raise error
+
+    return on_all
 
 
 @on_each_store
@@ -225,40 +258,55 @@ async def test_a_new_worker_updates_only_after_the_old_one_has_ended_and_each_jo
         if shop.kind == "postgres":
             assert await new(f"start_in_transaction({key!r}, key={key!r})") == id
     await new(f"quark.find_job({order!r}).signal('paid')")
+    assert await new(f"quark.find_job({order!r}).result()") == "tea shipped"
     await new("start('new')")
     await shop.has_run_once([*ids, "beside the refusal", "plain", "tea reserved", "tea shipped", "new"], worker)
 
 
-@on_each_store
-async def test_old_processes_that_still_run_or_start_later_get_an_error_and_store_nothing(shop):
-    labels = ["left", "direct"]
-    await shop.left_by_the_release(labels[:1])
-    old, starts = await shop.client(OLD), ["start('late')", "start('late', key='late')", "start_many(['a', 'b'])"]
-    await old("start('direct')")
+async def test_old_processes_that_still_run_or_start_later_get_an_error_and_store_nothing(on_all_stores_at_once):
+    await on_all_stores_at_once(shut_out_old_processes)
+
+
+async def shut_out_old_processes(shop):
+    labels, starts = ["left"], ["start({!r})", "start({0!r}, key={0!r})", "start_many([{!r}])"]
     if shop.kind == "postgres":
-        labels.append("in transaction")
-        await old("start_in_transaction('in transaction')")
-        starts += ["start_in_transaction('late')", "start_in_transaction('late', key='late')"]
+        starts += ["start_in_transaction({!r})", "start_in_transaction({0!r}, key={0!r})"]
+    await shop.left_by_the_release(labels)
+    running = {start: await shop.client(OLD) for start in starts}
+    for start, client in running.items():
+        labels.append(f"early {len(labels)}")
+        await client(start.format(labels[-1]))
     if shop.kind == "sqlite":
         before = shop.contents()
         await fails(await shop.worker(NEW), "while other processes have the file open; stop them")
         assert shop.contents() == before
-        await old.stop()
+        while running:
+            await running.popitem()[1].stop()
 
-    worker = await shop.worker(NEW)
-    await shop.has_run_once(labels, worker)
+    await shop.has_run_once(labels, await shop.worker(NEW))
     before = shop.contents()
-    later = await shop.client(OLD)
-    for client in [later] if shop.kind == "sqlite" else [old, later]:
-        # The first error may make a client try another way.
+
+    async def is_refused(client, start):
+        error = "WRONGTYPE" if shop.kind == "redis" else "format 14"
+        # A direct start tries again by itself. After its first error, one in a transaction might take another way.
+        for _ in range(2 if "transaction" in start else 1):
+            await client.refuses(start.format("late"), error)
+
+    async def start_later():
+        later, format = await shop.client(OLD), f"format {FORMATS[shop.kind][1]}"
         for start in starts * 2:
-            await client.refuses(start, "format|WRONGTYPE")
-    await fails(await shop.worker(OLD), "format")
+            await later.refuses(start.format("late"), format)
+        await fails(await shop.worker(OLD), format)
+
+    await asyncio.gather(start_later(), *(is_refused(client, start) for start, client in running.items()))
     assert shop.contents() == before
 
 
-@on_each_store
-async def test_two_workers_at_once_complete_an_update_that_was_killed(shop):
+async def test_two_workers_at_once_complete_an_update_that_was_killed(on_all_stores_at_once):
+    await on_all_stores_at_once(complete_a_killed_update)
+
+
+async def complete_a_killed_update(shop):
     labels = [f"job {number}" for number in range(600)]
     ids, new = await shop.left_by_the_release(labels), await shop.client(NEW)
     await new.refuses("start('too early')", shop.both_formats)
@@ -289,10 +337,12 @@ async def test_the_log_names_a_damaged_job_and_the_others_run(shop):
     _, damaged, _ = await shop.left_by_the_release(["before", "damaged", "after"])
     shop.damage(damaged)
     worker = await shop.worker(NEW)
-    await worker.shows(f"a job is damaged in the store.*`quark jobs forget`.*{damaged}")
-    await worker.shows(READY)
-    await (await shop.quark(NEW, "jobs", "forget", damaged)).ends()
+    [advice] = await worker.shows(f"a job is damaged in the store(.*){damaged}")
+    await worker.shows("a message is set aside")
     await shop.has_run_once(["before", "after"], worker)
+    assert damaged.rpartition(":")[2] in await (await shop.quark(NEW, "messages", "list")).ends()
+    await (await shop.quark(NEW, "messages", "drop", *damaged.split(":"))).ends()
+    assert "`quark messages drop`" in advice
 
 
 @on_postgres
@@ -317,7 +367,7 @@ async def test_the_owner_runs_the_script_for_workers_with_another_role(shop):
     await shop.left_by_the_release(["queued"])
     await fails(await shop.quark(NEW, *as_role), r"only the owner of its tables .* `quark schema \| psql")
     await new.refuses("start('too early')", shop.both_formats)
-    await new.refuses("start_in_transaction('too early')", "IncompatibleError: .*format 14.*stop all processes")
+    await new.refuses("start_in_transaction('too early')", "IncompatibleError: .*format.*stop all processes")
 
     assert "ERROR" not in await (await shop.schema(NEW)).ends()
     await new.refuses("start('too early')", UNFINISHED)
@@ -333,7 +383,7 @@ async def test_migrate_of_django_updates_the_store_without_a_worker(shop):
     given = psycopg.conninfo.conninfo_to_dict(shop.url)
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": given.pop("dbname")}
     database.update({name.upper(): given[name] for name in ("host", "port", "user", "password") if name in given})
-    settings = f"SECRET_KEY = 'test'\nINSTALLED_APPS = ['quark.django']\nDATABASES = {{'default': {database}}}\n"
+    settings = f"SECRET_KEY = 'test'\nINSTALLED_APPS = ['django.contrib.contenttypes', 'quark.django']\nDATABASES = {{'default': {database}}}\n"
     (shop.folder / "settings.py").write_text(settings)
 
     async def migrate(python):

@@ -4,7 +4,7 @@ import contextlib
 import functools
 from typing import Any, Callable, Iterator, NamedTuple, Optional, Tuple
 
-from .._runtime.errors import InvalidArgumentError, PayloadTooLargeError
+from .._runtime.errors import IncompatibleError, InvalidArgumentError, PayloadTooLargeError
 from .._runtime.requests import encodable
 
 
@@ -48,9 +48,15 @@ def server_error(error: BaseException) -> Tuple[Optional[str], str]:
 def explain(error: Exception) -> None:
     """Raises the error of Quark for one of Quark's SQL functions, and returns for any other."""
     code, text = server_error(error)
-    if code in ("3F000", "42883", "42704"):
-        problem = "connection: its database has no store of this version of Quark; it must be that of the silos' storage"
+    if code == "3F000":
+        problem = "connection: its database has no store of Quark; it must be that of the silos' storage"
         raise InvalidArgumentError(f"{problem}. Start a silo once, or run `quark schema | psql DATABASE`") from error
+    # The error has aborted the transaction, so the format cannot be read.
+    if code in ("42883", "42704"):
+        problem = "connection: its database has no store in the format of this release; if it has an earlier one, stop all processes"
+        raise IncompatibleError(f"{problem} that run or start jobs, make a backup, and start a worker, which updates the store") from error
+    if code == "55000" and text.startswith("the update of the schema"):
+        raise IncompatibleError(text) from error
     if code == "54000":
         raise PayloadTooLargeError(text) from error
     if code in ("22023", "25000", "2D000"):
