@@ -383,7 +383,8 @@ async def test_migrate_of_django_updates_the_store_without_a_worker(shop):
     given = psycopg.conninfo.conninfo_to_dict(shop.url)
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": given.pop("dbname")}
     database.update({name.upper(): given[name] for name in ("host", "port", "user", "password") if name in given})
-    settings = f"SECRET_KEY = 'test'\nINSTALLED_APPS = ['django.contrib.contenttypes', 'quark.django']\nDATABASES = {{'default': {database}}}\n"
+    apps = ["django.contrib.contenttypes", "quark.django"]
+    settings = f"SECRET_KEY = 'test'\nINSTALLED_APPS = {apps}\nDATABASES = {{'default': {database}}}\n"
     (shop.folder / "settings.py").write_text(settings)
 
     async def migrate(python):
