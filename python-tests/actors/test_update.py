@@ -99,9 +99,9 @@ class Shop:
         await client.stop()
         return ids
 
-    async def schema(self, python, url=None):
+    async def schema(self, python):
         script = '"$0" -m quark schema | "$1" --no-psqlrc "$2"'
-        return await self.run("sh", "-c", script, python, str(postgres_program("psql")), url or self.url)
+        return await self.run("sh", "-c", script, python, str(postgres_program("psql")), self.url)
 
     def ledger(self):
         return Counter((self.folder / "ledger").read_text().splitlines())
@@ -376,6 +376,16 @@ async def test_the_owner_runs_the_script_for_workers_with_another_role(shop):
     await worker.shows(UPDATED)
     assert await new("start_in_transaction('left', key='left')") == id
     await shop.has_run_once(["left", "queued"], worker)
+
+
+@on_postgres
+async def test_a_subscriber_that_was_updated_first_takes_the_mark_of_its_publisher(shop):
+    await shop.left_by_the_release(["left"])
+    assert "ERROR" not in await (await shop.schema(NEW)).ends()
+    before = shop.contents()
+    # The worker of a subscription writes in this role.
+    shop.sql("SET session_replication_role = replica; INSERT INTO quark.format VALUES ('update of quark', 13, '')")
+    assert shop.contents() == before
 
 
 @on_postgres

@@ -86,7 +86,7 @@ fn definitions(server: &Postgres) -> Vec<String> {
 /// The same after an update, without what only an updated database has.
 fn updated_definitions(server: &Postgres) -> Vec<String> {
     let extras = "DROP FUNCTION quark.replace_bodies, quark.end_update, quark.start_13; DROP DOMAIN quark.new_start_13;
-        DROP FUNCTION IF EXISTS quark.membership_format_2";
+        DROP FUNCTION quark.replace_mark CASCADE; DROP FUNCTION IF EXISTS quark.membership_format_2";
     server.sql(extras).unwrap();
     definitions(server)
 }

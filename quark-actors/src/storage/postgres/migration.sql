@@ -149,6 +149,14 @@ CREATE FUNCTION quark.end_update(cl text) RETURNS void LANGUAGE plpgsql AS $$ BE
     DELETE FROM quark.format WHERE part = 'update of ' || cl;
 END $$;
 
+-- A subscriber is updated first, and then gets the same marks from its publisher. A duplicate would stop the replication.
+CREATE FUNCTION quark.replace_mark() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    DELETE FROM quark.format WHERE part = NEW.part;
+    RETURN NEW;
+END $$;
+CREATE TRIGGER replace_mark BEFORE INSERT ON quark.format FOR EACH ROW WHEN (NEW.part LIKE 'update of %') EXECUTE FUNCTION quark.replace_mark();
+ALTER TABLE quark.format ENABLE REPLICA TRIGGER replace_mark;
+
 -- Without this function, a transaction of Quark 0.6.0 would take the schema for an earlier one, and go on.
 CREATE DOMAIN quark.new_start_13 AS text;
 CREATE FUNCTION quark.start_13(text, quark.new_start_13[], text, text, text, int8, int8) RETURNS text LANGUAGE plpgsql AS $$ BEGIN
