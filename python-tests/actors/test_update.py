@@ -307,7 +307,8 @@ async def test_two_workers_at_once_complete_an_update_that_was_killed(on_all_sto
 
 
 async def complete_a_killed_update(shop):
-    labels = [f"job {number}" for number in range(600)]
+    # The update converts 1,000 keys at a time, so some are left at the kill.
+    labels = [f"job {number}" for number in range(1200)]
     ids, new = await shop.left_by_the_release(labels), await shop.client(NEW)
     await new.refuses("start('too early')", shop.both_formats)
     killed = await shop.worker(NEW)
