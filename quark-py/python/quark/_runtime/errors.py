@@ -197,7 +197,10 @@ class IsolatedError(QuarkError):
 
 
 class IncompatibleError(QuarkError):
-    """Two silos differ in their cluster, protocol, transport or store, or do not support the number of virtual nodes."""
+    """Two silos differ in their cluster, protocol, transport or store, or do not support the number of virtual nodes.
+
+    Or the store has another format than this release needs.
+    """
 
 
 class ReentrantError(QuarkError):

@@ -199,7 +199,7 @@ async fn convert_jobs(link: &StoreLink, jobs: Vec<StoredJob>, now: SystemTime) -
         let (id, mut body) = (job.id(), job.body().clone());
         if body.method.is_empty() {
             tracing::error!(target: quark_core::HANDLER, %id,
-                "a job is damaged in the store, and cannot be converted; restore it from a backup, or remove it with `quark jobs forget`");
+                "a job is damaged in the store, and cannot be converted; restore it from a backup, or remove it with `quark messages drop`");
         }
         if let Some(key) = convert_body(id, &mut body, job.progress().next_run(), now) {
             held.push(key);
