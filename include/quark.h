@@ -416,7 +416,8 @@ quark_status_t quark_config_set_actor_threads(quark_config_t *config,
 /**
  * Sets the store for the states, reminders, messages and keys of actors:
  * `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
- * `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
+ * `sqlite:PATH`, or `memory://NAME` for tests. Default `QUARK_STORAGE`.
+ * Without a store, states live in memory and move with their actors. All silos of a
  * cluster need the same store. A client, or a silo without actors, uses it for its starts, messages and questions about jobs
  * while no silo runs that can take them. See docs/actors/state.md.
  */
@@ -650,7 +651,8 @@ quark_status_t quark_config_set_task_on_failure(quark_config_t *config,
  * Runs the tasks and actors of a config until SIGTERM or SIGINT, and returns the exit code for `main`. See docs/languages/tasks.md.
  *
  * It first changes the config as `quark_config_from_env` does, and reads `QUARK_QUEUES`, `QUARK_MAX_TASKS` and `QUARK_DRAIN`. So the
- * environment overrides the program. Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
+ * environment overrides the program, except that the worker does not start if the two name different stores or clusters.
+ * Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
  * started, it prints one line on standard output. If the config has a loop, its callbacks run on this thread. You keep the config.
  *
  * After a signal, running tasks get `drain_ms` (0: 10 s) to end or to reach their next step, and the result is 0. If code still runs
@@ -2433,6 +2435,8 @@ void quark_config_free(quark_config_t *config);
  * Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
  * docs/reference/settings.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
  * called later take precedence.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, also if a variable names another store or cluster than the config has.
  */
 quark_status_t quark_config_from_env(quark_config_t *config);
 
@@ -3252,7 +3256,7 @@ quark_status_t quark_config_set_membership(quark_config_t *config,
                                            const char *url);
 
 /**
- * Sets the cluster's name: 1 to 64 of the characters `A-Z a-z 0-9 ._-`. Default `quark`.
+ * Sets the cluster's name: 1 to 64 of the characters `A-Z a-z 0-9 ._-`. Default `QUARK_CLUSTER`, or `quark`.
  */
 quark_status_t quark_config_set_cluster(quark_config_t *config, const char *name);
 

@@ -1,8 +1,7 @@
 """A service in which each committed order gets exactly one invoice, and the numbers of invoices have no gaps.
 
 Create the two tables, and run `uvicorn app:app --workers 2`. Each process then runs a silo. Web processes that only
-enqueue need none: remove `lifespan`, and run `quark run app:workers` with the URL in QUARK_STORAGE and
-QUARK_MEMBERSHIP.
+enqueue need none: remove `lifespan`, and run `quark run app:workers` with the URL in QUARK_STORAGE.
 """
 
 import contextlib

@@ -71,16 +71,12 @@ def test_a_connection_string_is_not_printed_as_the_name_of_the_store(postgres_ur
         assert "states are in postgresql\n" in silo.text and "password" not in silo.text
 
 
-def test_a_client_is_told_how_to_find_a_run_and_goes_on_with_the_next_after_a_kill(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_client_finds_the_run_of_its_folder_and_goes_on_with_the_next_after_a_kill(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("QUARK_MEMBERSHIP", raising=False)
     with contextlib.ExitStack() as stack:
         with running("shop") as first:
             first.wait_for("^running Cart")
-            with pytest.raises(quark.InvalidArgumentError, match="finds the `quark run` in this folder") as missing:
-                quark.blocking.Client.from_env()
-            for name, value in re.findall(r"(QUARK_\w+)='(.*?)'", str(missing.value)):
-                monkeypatch.setenv(name, value)
-            client = stack.enter_context(quark.blocking.Client.from_env())
+            client = stack.enter_context(quark.blocking.Client())
             cart = client.actor("Cart", "ann", retry=True, timeout=LIMIT)
             assert cart.add() == 1
             [killed] = client.silos()

@@ -47,7 +47,6 @@ DATABASES = {{"default": {database!r}}}
 django.conf.settings.configure(INSTALLED_APPS=["quark.django"], DATABASES=DATABASES, QUARK={{"cluster": CLUSTER}})
 django.setup()
 """
-OF_PROGRAM = "QUARK_STORAGE, as the program has set it"
 
 
 @pytest.fixture(autouse=True)
@@ -83,11 +82,11 @@ def web_app(folder, env=PLAIN, code="print(app.pid.start().result())"):
     [
         ("option", "--storage"),
         ("variable", "QUARK_STORAGE"),
-        (".env", OF_PROGRAM),
-        ("module", OF_PROGRAM),
+        (".env", "QUARK_STORAGE"),
+        ("module", "QUARK_STORAGE"),
         ("lifespan", "a lifespan"),
         ("configure", "quark.configure"),
-        ("Django", "Django's settings"),
+        ("Django", "Django's database"),
     ],
 )
 def test_workers_in_two_folders_and_a_web_app_share_a_server(way, reason, folder, postgres_url, cluster_name):
@@ -139,10 +138,11 @@ def test_workers_in_two_folders_that_share_a_file_know_of_each_other(way, folder
 
 
 def test_a_web_app_and_a_command_are_told_that_the_worker_in_its_folder_has_another_store(folder):
+    (folder / "shop.db").touch()
     with workers([write_app(folder, "sqlite:shop.db", naming=DOTENV)], "app", "--storage", "sqlite:other.db"):
         told = web_app(folder, code="app.pid.start()").stderr
-        status = run("status", env={**PLAIN, "QUARK_STORAGE": "sqlite:shop.db"})
-    assert re.search(r"has the store sqlite:\S+/other.db, and not the one that you name", status.stderr)
+        status = run("actors", env={**PLAIN, "QUARK_STORAGE": "sqlite:shop.db"})
+    assert "no worker has this store" in status.stderr
     assert re.search(
         r"tasks are started in sqlite:\S+/shop.db .* but the worker in this folder has sqlite:\S+/other.db", told
     )
@@ -156,7 +156,7 @@ def test_several_workers_keep_their_numbers_in_the_store_that_the_program_names(
 
 
 @pytest.mark.parametrize("held", [("Cart", "ann", "add"), ("pid", "--delay", "3600", "--enqueue")])
-def test_a_default_store_that_holds_work_stays_until_the_program_overwrites_it(held, folder):
+def test_a_default_store_that_holds_work_gives_way_to_the_program_with_a_warning(held, folder):
     def log_with(naming, *calls):
         with workers(
             [write_app(folder, "sqlite:shop.db", naming=naming)],
@@ -170,12 +170,7 @@ def test_a_default_store_that_holds_work_stays_until_the_program_overwrites_it(h
 
     log_with("", held)
     assert "WARNING" not in log_with("")
-    kept = log_with(DOTENV)
-    assert (
-        "are in .quark/states.db" in kept and "so it stays in use, whatever the program has for QUARK_STORAGE" in kept
-    )
-    assert "Tasks that are started in another store do not run here" in kept and "--storage URL" in kept
-    left = log_with(OVERWRITE)
+    left = log_with(DOTENV)
     assert (
         "are in shop.db" in left and ".quark/states.db holds states or open jobs, which this silo does not see" in left
     )
@@ -234,13 +229,6 @@ def test_commands_do_not_take_an_old_default_store_for_that_of_the_worker(folder
         )
 
 
-@pytest.mark.parametrize("option", [("--storage", "sqlite:other.db"), ("--cluster", "blue"), ()])
-def test_a_worker_warns_if_an_option_takes_it_away_from_the_web_app(folder, option):
-    write_app(folder, naming=DJANGO.format(database={"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}))
-    with workers([folder], "app", *option) as [one]:
-        assert ("the web app starts its tasks in" in one.text) == bool(option)
-
-
 def test_a_running_web_app_uses_the_new_store_after_the_folder_was_reset(folder):
     os.mkfifo(folder / "gate")
     code = "import app\nwhile True: print(app.pid.start().result(), flush=True); open('gate').read()"
@@ -261,7 +249,7 @@ def test_a_script_is_told_that_its_own_silo_takes_a_task_that_it_does_not_run(fo
     with workers([write_app(folder)], "app", env=ENVIRONMENT):
         assert not web_app(folder, code=code.format("tasks=[app.pid]")).stderr
         told = web_app(folder, code=code.format(other)).stderr
-    assert re.search(r"own.db .*does not run pid.* but the worker in this folder has \S+/states.db", told)
+    assert re.search(r"own.db .*of this process.* but the worker in this folder has \S+/states.db", told)
 
 
 def test_a_second_worker_in_a_folder_says_that_it_shares_the_work(folder):

@@ -377,10 +377,10 @@ async def test_the_connection_must_fit_the_store(database, tmp_path):
     other = urlsplit(database.url)._replace(path="/other").geturl()
     strict = psycopg.conninfo.make_conninfo(database.url, options="-c default_transaction_isolation=serializable")
     for url, storage, problem in [
-        (other, database.url, "its database has no store"),
-        (database.url, other, "needs the database of the silo's storage, and its connection has another one: postgres"),
+        (other, database.url, "its database is not the store of this process"),
+        (database.url, other, "its database is not the store of this process"),
         (strict, database.url, "needs the isolation level read committed, and its connection has serializable"),
-        (database.url, f"sqlite:{tmp_path}/quark.db", "an atomic method needs a store in PostgreSQL"),
+        (database.url, f"sqlite:{tmp_path}/quark.db", "its database is not the store of this process"),
     ]:
         driver = DRIVERS["Psycopg"]()
         async with driver.opened(url):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import secrets
 
 import pytest
 
@@ -65,40 +66,50 @@ async def test_a_database_of_the_same_name_on_another_server_is_another(driver, 
         assert has(Database(other), job) and not has(database, job)
 
 
-async def test_the_store_is_joined_under_any_url(driver, database, caplog):
+async def test_the_store_is_joined_under_any_url(driver, database):
     quark.configure(storage=database.url + ("&" if "?" in database.url else "?") + "application_name=other")
     assert is_joined(database, await driver.send("start", welcome_customer, "Ann"))
-    assert "another store" not in caplog.text
 
 
 @with_hooks
-async def test_a_variable_alone_redirects_no_transaction(driver, database, copy, monkeypatch):
+async def test_the_variable_names_the_store_as_the_code_does(driver, database, copy, monkeypatch):
     monkeypatch.setenv("QUARK_STORAGE", copy.url)
-    assert is_joined(database, await driver.send("start", welcome_customer, "Ann"))
+    job = await driver.send("start", welcome_customer, "Ann")
+    assert has(copy, job) and not has(database, job)
 
 
 @with_hooks
-async def test_the_store_of_a_silo_in_this_process_is_joined(driver, database, copy):
-    quark.configure(storage=copy.url)
-    async with database.silo(tasks=[welcome_customer]):
-        assert is_joined(database, await driver.send("start", welcome_customer, "Ann"))
+async def test_the_store_of_a_worker_in_this_process_is_that_of_its_transactions(driver, database, copy):
+    async with database.silo(tasks=[welcome_customer], storage=copy.url):
+        job = await driver.send("start", welcome_customer, "Ann")
+    assert has(copy, job) and not has(database, job)
 
 
-@pytest.mark.parametrize("driver", ["SqlAlchemy"], indirect=True)
-async def test_a_store_that_cannot_be_asked_is_asked_again_later(driver, database, monkeypatch):
-    monkeypatch.setattr(joining, "_PAUSE", 0)
-    later = Database(database.url.rpartition("/")[0] + "/created_later")
+@with_hooks
+async def test_a_start_fails_until_the_store_can_be_asked(driver, database):
+    name = f"later_{secrets.token_hex(6)}"
+    later = Database(f"{database.url.rpartition('/')[0]}/{name}")
     quark.configure(storage=later.url)
-    assert is_joined(database, await driver.send("start", welcome_customer, "Ann"))
-    database.rows("CREATE DATABASE created_later")
+    with pytest.raises(quark.StorageUnavailableError):
+        await driver.send("start", welcome_customer, "Ann")
+    database.rows(f"CREATE DATABASE {name}")
     assert has(later, await driver.send("start", welcome_customer, "Bob"))
 
 
 @without_hooks
-async def test_a_driver_without_a_hook_warns_of_a_store_elsewhere(driver, database, copy, caplog):
+async def test_a_driver_without_a_hook_refuses_a_store_elsewhere(driver, database, copy):
     quark.configure(storage=copy.url)
-    assert is_joined(database, await driver.send("start", welcome_customer, "Ann"))
-    assert "the settings name another store" in caplog.text
+    with pytest.raises(quark.InvalidArgumentError, match="is not the store of this process"):
+        await driver.send("start", welcome_customer, "Ann")
+
+
+@pytest.mark.parametrize("driver", ["Psycopg"], indirect=True)
+async def test_the_store_is_asked_with_the_credentials_of_its_silo(driver, database):
+    asked = []
+    async with database.silo(tasks=[welcome_customer], postgres_credentials=lambda: asked.append(1) or "unused"):
+        await (await welcome_customer.astart("Ann")).result(LIMIT)
+        asked.clear()
+        assert is_joined(database, await driver.send("start", welcome_customer, "Bob")) and asked
 
 
 @pytest.mark.parametrize("driver", ["SqlAlchemy", "Django"], indirect=True)

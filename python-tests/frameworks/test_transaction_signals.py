@@ -249,7 +249,7 @@ def test_django_commits_starts_and_signals_together_whatever_its_hooks_do(shop, 
         shop.configure()
     shop.write({"shop/tasks.py": TASKS})
     shop.migrate()
-    settings = "from quark.django import _settings as s\nSETTINGS = dict(storage=s.storage(), cluster=s.cluster())"
+    settings = "from quark.django import _settings as s\nSETTINGS = dict(storage=s.location()[0], cluster=s.cluster())"
     printed = shop.view(f"import quark.admin, quark.blocking\n{settings}\n{VIEW}").splitlines()
     assert printed == ["False", "queued queued []", "True", "sold ['new', 'new'] cancelled 3", "False"]
 

@@ -79,6 +79,10 @@ pub use routing::step_keys::StepKey;
 pub use silo::Lookout;
 pub use silo::{Client, ClientBuilder, Silo, SiloBuilder};
 #[doc(hidden)]
+pub use silo_config::store_choice::{
+    Chosen, Source, StoreChoice, choose_store, is_same_store, lone_membership,
+};
+#[doc(hidden)]
 pub use silo_config::variable_text;
 pub use silo_config::{Setting, SiloConfig, settings_from_env};
 pub use silo_info::common_transport::Transports;

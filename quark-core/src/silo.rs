@@ -42,7 +42,7 @@ impl Silo {
     /// Creates a builder from environment variables; see [`SiloConfig::from_env`]. Settings made on the builder
     /// override the variables.
     pub fn from_env() -> SiloBuilder {
-        SiloBuilder::with_config(SiloConfig::from_env())
+        SiloBuilder::with_defaults(SiloConfig::from_env())
     }
 
     /// Creates a builder from a complete configuration.

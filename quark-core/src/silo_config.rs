@@ -2,11 +2,13 @@
 //! `transport::config` and `membership::config`.
 
 mod environment;
+pub(crate) mod store_choice;
 
 use std::collections::{BTreeMap, HashMap};
 
 pub use self::environment::{Setting, settings_from_env, variable_text};
 
+use self::store_choice::{Source, StoreChoice};
 use crate::membership::{MembershipConfig, MembershipUrl};
 use crate::routing::placement::Placement;
 use crate::silo_info::DEFAULT_VIRTUAL_NODES;
@@ -80,6 +82,52 @@ impl SiloConfig {
     pub fn set_allow_plaintext(&mut self, allow: bool) {
         self.transport.allow_plaintext = allow;
         self.timing.allow_plaintext = allow;
+    }
+
+    /// Names the cluster, for the transport and the membership.
+    pub fn set_cluster(&mut self, name: impl Into<String>) {
+        self.transport.cluster = name.into();
+        self.timing.cluster.clone_from(&self.transport.cluster);
+        self.timing.is_cluster_set = true;
+    }
+
+    /// Returns the name of the cluster, unless that is only the default. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn named_cluster(&self) -> Option<&str> {
+        self.timing.names_cluster().then_some(&self.transport.cluster)
+    }
+
+    /// Takes the cluster, the membership and the store of the process, as far as this object has none, and returns the store.
+    /// `storage` is the object's own. Not a stable interface.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` naming the variable that cannot be used.
+    #[doc(hidden)]
+    pub fn take_defaults(&mut self, storage: Option<&str>) -> Result<Option<String>> {
+        let storage = self.adopt(store_choice::choose_store(&[self.source(storage)], &[], None)?)?;
+        if let (None, Some(url)) = (&self.membership, &storage) {
+            self.membership = Some(store_choice::lone_membership(url).parse()?);
+        }
+        Ok(storage)
+    }
+
+    fn source(&self, storage: Option<&str>) -> Source {
+        let (storage, cluster) = (storage.map(str::to_owned), self.named_cluster().map(str::to_owned));
+        Source { name: "the program".to_owned(), storage, cluster, membership: None }
+    }
+
+    /// Keeps a membership that it has. Returns the store.
+    fn adopt(&mut self, choice: StoreChoice) -> Result<Option<String>> {
+        if let Some(cluster) = choice.cluster {
+            self.set_cluster(cluster.value);
+        }
+        if let (None, Some(url)) = (&self.membership, choice.membership) {
+            let named =
+                |error: Error| Error::new(error.kind(), format!("{}: {}", url.source, error.message()));
+            self.membership = Some(url.value.parse().map_err(named)?);
+        }
+        Ok(choice.storage.map(|url| url.value))
     }
 
     /// Sets [`listen`](Self::listen). The silo then takes no calls through the database, even if that is the default address.

@@ -78,12 +78,17 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(actors::custom_store::postgres_schema, module)?)?;
     module.add_function(wrap_pyfunction!(actors::inherited_context::note_stored_key, module)?)?;
     module.add_function(wrap_pyfunction!(actors::actor_host::log_tasks, module)?)?;
-    module.add_function(wrap_pyfunction!(actors::transactions::ask_postgres, module)?)?;
+    module.add_function(wrap_pyfunction!(silos::store_choice::ask_postgres, module)?)?;
     module.add_function(wrap_pyfunction!(commands::certs::certs, module)?)?;
     module.add_function(wrap_pyfunction!(commands::state_command::storage_text, module)?)?;
     module.add_function(wrap_pyfunction!(silos::constructor_options::environment, module)?)?;
     module.add_function(wrap_pyfunction!(silos::constructor_options::variable, module)?)?;
     module.add_function(wrap_pyfunction!(silos::constructor_options::new_silo_id, module)?)?;
+    module.add_function(wrap_pyfunction!(silos::store_choice::choose_store, module)?)?;
+    module.add_function(wrap_pyfunction!(silos::store_choice::is_same_store, module)?)?;
+    module.add_function(wrap_pyfunction!(silos::store_choice::lone_membership, module)?)?;
+    module.add_function(wrap_pyfunction!(silos::store_choice::other_schema_query, module)?)?;
+    module.add_function(wrap_pyfunction!(silos::store_choice::unnamed_cluster, module)?)?;
     module.add_function(wrap_pyfunction!(base::async_exception::raise_in_thread, module)?)?;
     module.add_function(wrap_pyfunction!(base::errors::error_kinds, module)?)?;
     module.add_function(wrap_pyfunction!(base::errors::holds_secret, module)?)?;

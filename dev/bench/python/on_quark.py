@@ -226,7 +226,7 @@ WORKS = {
 
 def silo_on(store: str) -> quark.Silo:
     if store == "none":
-        return quark.Silo("silo", membership=GOSSIP, handler=handler, actors=[Echo, Note])
+        return quark.Silo("silo", membership=GOSSIP, storage=None, handler=handler, actors=[Echo, Note])
     return quark.Silo("silo", membership=GOSSIP, storage=store, actors=[Note, HotNote, Room, Account])
 
 

@@ -115,5 +115,7 @@ fn open_with_credentials(
             _ => config.timing.postgres_credentials.take(),
         };
     }
+    options.is_of_silo = !config.silo_id.is_client();
+    options.is_cluster_named = config.named_cluster().is_some();
     storage::open_with(url, &config.transport.cluster, options)
 }

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use quark_core::{Error, ErrorKind, MAX_TIMEOUT, MembershipUrl, Result, SiloConfig, variable_text};
+use quark_core::{Error, ErrorKind, MAX_TIMEOUT, Result, variable_text};
 
 use crate::persist::task_settings::TaskSettings;
-use crate::storage::StorageUrl;
 use crate::values::task_slots::TaskSlots;
 
 /// Not a stable interface.
@@ -53,19 +52,5 @@ impl WorkerSettings {
     pub fn no_store() -> Error {
         let message = "a worker needs a store; set QUARK_STORAGE to a URL such as sqlite:tasks.db";
         Error::new(ErrorKind::InvalidArgument, message)
-    }
-
-    /// Gives a worker that has no membership the server of its store. With a file, the worker is alone.
-    ///
-    /// # Errors
-    /// None in practice: the membership of a lone worker is a constant.
-    pub fn choose_membership(config: &mut SiloConfig, store: &StorageUrl) -> Result<()> {
-        let default = match store {
-            StorageUrl::Redis { server, .. } => MembershipUrl::Redis(server.clone()),
-            StorageUrl::Postgres(url) => MembershipUrl::Postgres(url.clone()),
-            StorageUrl::Sqlite(_) | StorageUrl::Memory(_) => "memory://worker".parse()?,
-        };
-        config.membership.get_or_insert(default);
-        Ok(())
     }
 }

@@ -152,7 +152,7 @@ pub fn open(url: &StorageUrl, cluster: &str) -> Result<Arc<dyn Store>> {
 /// does not exist; reads find it empty, and change nothing.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` if an argument cannot be used.
+/// `INVALID_ARGUMENT` if an argument cannot be used, or if there is no SQLite file at a relative path. Only a silo creates one there.
 pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Result<Arc<dyn Store>> {
     quark_core::host::check_cluster(cluster)?;
     if options.redis_credentials.is_some() && !matches!(url, StorageUrl::Redis { .. }) {
@@ -161,9 +161,15 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
     if options.postgres_credentials.is_some() && !matches!(url, StorageUrl::Postgres(_)) {
         return Err(Error::invalid("postgres_credentials", "", "the storage is not in PostgreSQL"));
     }
+    if !options.is_of_silo {
+        url.check_relative_file()?;
+    }
     match url {
         #[cfg(feature = "postgres")]
-        StorageUrl::Postgres(url) => Ok(Arc::new(postgres::PostgresStore::new(url, cluster, options)?)),
+        StorageUrl::Postgres(url) => {
+            let url = url.clone().for_cluster(options.is_cluster_named);
+            Ok(Arc::new(postgres::PostgresStore::new(&url, cluster, options)?))
+        }
         #[cfg(feature = "sqlite")]
         StorageUrl::Sqlite(path) => Ok(Arc::new(sqlite::SqliteStore::open(path, cluster, &options)?)),
         #[cfg(feature = "redis")]
@@ -200,9 +206,9 @@ pub fn postgres_schema() -> String {
 /// `INVALID_ARGUMENT` for another kind of store; `STORAGE_UNAVAILABLE`.
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
-pub async fn ask_postgres(url: &StorageUrl, query: &str) -> Result<Option<String>> {
+pub async fn ask_postgres(url: &StorageUrl, options: StoreOptions, query: &str) -> Result<Option<String>> {
     match url {
-        StorageUrl::Postgres(url) => postgres::ask(url, query).await,
+        StorageUrl::Postgres(url) => postgres::ask(url, options, query).await,
         _ => Err(Error::invalid("storage", url.to_string(), "is not in PostgreSQL")),
     }
 }

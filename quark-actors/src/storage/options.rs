@@ -20,11 +20,24 @@ pub struct StoreOptions {
     /// The membership ends at this process, so no other one should run silos on the store. A SQLite store then reports such a
     /// process. Default false.
     pub is_alone: bool,
+    /// The store is that of a silo, which alone creates a SQLite file at a relative path. Not a stable interface.
+    #[doc(hidden)]
+    pub is_of_silo: bool,
+    /// False if the cluster has its name only by default. Not a stable interface.
+    #[doc(hidden)]
+    pub is_cluster_named: bool,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { max_state: 3 << 20, redis_credentials: None, postgres_credentials: None, is_alone: false }
+        Self {
+            max_state: 3 << 20,
+            redis_credentials: None,
+            postgres_credentials: None,
+            is_alone: false,
+            is_of_silo: false,
+            is_cluster_named: true,
+        }
     }
 }
 

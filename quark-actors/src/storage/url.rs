@@ -1,10 +1,10 @@
 //! Parses storage URLs.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use quark_core::{Error, PostgresUrl, RedisUrl, Result, Setting, settings_from_env};
+use quark_core::{Error, PostgresUrl, RedisUrl, Result};
 
 /// The URL of a store. `Display` hides passwords.
 #[derive(Clone, PartialEq, Eq)]
@@ -29,16 +29,24 @@ const FORMS: &str = "must be postgresql://user@host/database, sqlite:PATH, memor
                      and redis+cluster://host:port,… (each also with rediss for TLS)";
 
 impl StorageUrl {
-    /// Returns the URL in `QUARK_STORAGE`; `None` if that is not set, or empty.
+    /// Fails for a relative path without a file. A process in another folder than its worker would create a second store there.
+    /// Not a stable interface.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if the URL cannot be used.
-    pub fn from_env() -> Result<Option<Self>> {
-        let named = |(name, setting)| match setting {
-            Setting::Text(url) if name == "storage" => Some(url),
-            _ => None,
-        };
-        settings_from_env()?.into_iter().find_map(named).map(|url| url.parse()).transpose()
+    /// `INVALID_ARGUMENT` naming the whole path.
+    #[doc(hidden)]
+    pub fn check_relative_file(&self) -> Result<()> {
+        let Self::Sqlite(path) = self else { return Ok(()) };
+        // The store has a better error for a `~` that no shell has replaced.
+        if path.is_absolute() || path.exists() || path.starts_with("~") && !Path::new("~").is_dir() {
+            return Ok(());
+        }
+        let whole = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        let problem = format!(
+            "there is no file {}, and only a worker creates one at a relative path; start the worker in this folder first, or write the whole path",
+            whole.display()
+        );
+        Err(Error::invalid("storage", self.to_string(), &problem))
     }
 }
 

@@ -6,12 +6,16 @@ use crate::clients::{PostgresCredentials, RedisCredentials};
 use crate::silo_info::common_transport::Transports;
 use crate::types::error::{Error, Result};
 
+const DEFAULT_CLUSTER: &str = "quark";
+
 /// Configuration of the membership.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MembershipConfig {
     /// The cluster's name, `[A-Za-z0-9._-]{1,64}`. Default `quark`.
     pub cluster: String,
+    /// Also true if it was set to the default.
+    pub(crate) is_cluster_set: bool,
     /// Time until a silo's row in Redis or PostgreSQL expires without a heartbeat. Default 30 s.
     pub ttl: Duration,
     /// Interval between heartbeats, which rewrite the row. Default 10 s.
@@ -42,7 +46,8 @@ pub struct MembershipConfig {
 impl Default for MembershipConfig {
     fn default() -> Self {
         Self {
-            cluster: "quark".to_owned(),
+            cluster: DEFAULT_CLUSTER.to_owned(),
+            is_cluster_set: false,
             ttl: Duration::from_secs(30),
             heartbeat: Duration::from_secs(10),
             missing_row_grace: Duration::from_secs(15),
@@ -59,6 +64,11 @@ impl Default for MembershipConfig {
 }
 
 impl MembershipConfig {
+    /// Returns false if the cluster has its name only by default.
+    pub(crate) fn names_cluster(&self) -> bool {
+        self.is_cluster_set || self.cluster != DEFAULT_CLUSTER
+    }
+
     pub(super) fn validate(&self) -> Result<()> {
         crate::types::names::check_cluster(&self.cluster)?;
         crate::types::argument_checks::check_range("min_silos", self.min_silos, 1, 100_000)?;

@@ -32,6 +32,10 @@ pub struct SiloBuilder {
     pub(super) handlers: Handlers,
     pub(super) network: Option<LoopbackNetwork>,
     pub(super) storage: Option<StorageSetting>,
+    /// It has yet to take the store, the cluster and the membership of the process.
+    pub(super) lacks_defaults: bool,
+    /// The store of the process, for actors that are given none.
+    pub(super) default_storage: Option<String>,
     pub(super) storage_ids: Vec<StorageId>,
     /// The addresses of the stores whose ids those read.
     known_stores: Vec<usize>,
@@ -52,7 +56,11 @@ pub(super) type BeforeRequests = Box<dyn FnOnce(&Caller) + Send + Sync>;
 
 impl SiloBuilder {
     pub(super) fn new(id: Result<SiloId>) -> Self {
-        Self::with_config(id.map(SiloConfig::new))
+        Self::with_defaults(id.map(SiloConfig::new))
+    }
+
+    pub(super) fn with_defaults(config: Result<SiloConfig>) -> Self {
+        Self { lacks_defaults: true, ..Self::with_config(config) }
     }
 
     pub(super) fn with_config(config: Result<SiloConfig>) -> Self {
@@ -61,6 +69,8 @@ impl SiloBuilder {
             handlers: Handlers::default(),
             network: None,
             storage: None,
+            lacks_defaults: false,
+            default_storage: None,
             storage_ids: Vec::new(),
             known_stores: Vec::new(),
             tasks: TaskDefinitions::default(),
@@ -70,7 +80,7 @@ impl SiloBuilder {
         }
     }
 
-    /// Sets the membership provider. Required.
+    /// Sets the membership provider. Default `QUARK_MEMBERSHIP`, or the store.
     pub fn membership(self, url: MembershipUrl) -> Self {
         self.configure(|config| config.membership = Some(url))
     }
@@ -80,13 +90,9 @@ impl SiloBuilder {
         self.configure(|config| config.set_listen(endpoint))
     }
 
-    /// Sets the cluster's name. Default `quark`.
+    /// Sets the cluster's name. Default `QUARK_CLUSTER`, or `quark`.
     pub fn cluster(self, name: impl Into<String>) -> Self {
-        let name = name.into();
-        self.configure(|config| {
-            config.transport.cluster.clone_from(&name);
-            config.timing.cluster = name;
-        })
+        self.configure(|config| config.set_cluster(name))
     }
 
     /// Sets the number of silos, including itself, that the silo must have seen at the same time before it
@@ -140,7 +146,7 @@ impl SiloBuilder {
     }
 
     /// Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` or `memory://NAME`. This and
-    /// [`cluster`](Self::cluster) come before the actor types.
+    /// [`cluster`](Self::cluster) come before the actor types. Default `QUARK_STORAGE`.
     pub fn storage(mut self, url: impl Into<String>) -> Self {
         if !self.handlers.actors.is_empty() {
             self.config = self.config.and(Err(too_late("storage")));

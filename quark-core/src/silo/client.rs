@@ -80,12 +80,12 @@ impl Drop for Client {
 pub struct ClientBuilder(pub(super) SiloBuilder);
 
 impl ClientBuilder {
-    /// Sets the membership provider. Required.
+    /// Sets the membership provider. Default `QUARK_MEMBERSHIP`, or the store.
     pub fn membership(self, url: MembershipUrl) -> Self {
         Self(self.0.membership(url))
     }
 
-    /// Sets the cluster's name. Default `quark`.
+    /// Sets the cluster's name. Default `QUARK_CLUSTER`, or `quark`.
     pub fn cluster(self, name: impl Into<String>) -> Self {
         Self(self.0.cluster(name))
     }
@@ -149,7 +149,8 @@ impl ClientBuilder {
         Box::pin(self.run_start())
     }
 
-    async fn run_start(self) -> Result<Client> {
+    async fn run_start(mut self) -> Result<Client> {
+        self.0.take_defaults();
         let config = self.0.config?;
         config.validate()?;
         let (router, guard) = assemble(&config, Handlers::default(), self.0.network)?;

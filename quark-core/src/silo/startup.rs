@@ -49,7 +49,8 @@ impl SiloBuilder {
         Box::pin(self.run_start())
     }
 
-    async fn run_start(self) -> Result<Silo> {
+    async fn run_start(mut self) -> Result<Silo> {
+        self.take_defaults();
         let config = self.config?;
         config.validate()?;
         self.storage.map_or(Ok(()), |storage| storage.check(&config))?;

@@ -36,12 +36,25 @@ pub(super) fn too_late(setting: &str) -> Error {
 }
 
 impl SiloBuilder {
-    /// Returns the store that [`SiloBuilder::storage`] names, if any. The first call opens it; the start reports an error.
+    /// Fills in what the process has named, once. A simulated network belongs to a test, which takes none of that.
+    pub(super) fn take_defaults(&mut self) {
+        let is_due = std::mem::take(&mut self.lacks_defaults) && self.network.is_none();
+        if let (true, Ok(config)) = (is_due, &mut self.config) {
+            match config.take_defaults(self.storage.as_ref().map(|setting| setting.url.as_str())) {
+                Ok(url) => self.default_storage = url,
+                Err(error) => self.config = Err(error),
+            }
+        }
+    }
+
+    /// Returns the store that [`SiloBuilder::storage`] or the process names, if any. The first call opens it; the start reports an error.
     #[doc(hidden)]
     pub fn open_storage<S: Clone + Send + Sync + 'static>(
         mut self,
         open: impl FnOnce(&str, &mut SiloConfig) -> Result<S>,
     ) -> (Self, Option<S>) {
+        self.take_defaults();
+        self.storage = self.storage.or(self.default_storage.take().map(StorageSetting::new));
         let (Some(setting), Ok(config)) = (&mut self.storage, &mut self.config) else {
             return (self, None);
         };

@@ -1,9 +1,10 @@
-//! Settings from environment variables, read only if the program opts in.
+//! Settings from environment variables. Those of `store_choice` always count, and the others if the program opts in.
 
 use std::env;
 use std::path::Path;
 
 use super::SiloConfig;
+use super::store_choice::choose_store;
 use crate::tls::Tls;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
@@ -114,15 +115,23 @@ impl SiloConfig {
     /// membership, a database in `QUARK_STORAGE` becomes that.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` naming the variable that cannot be used.
+    /// `INVALID_ARGUMENT` naming the variable that cannot be used, or that names another cluster than this configuration.
     pub fn read_env(&mut self) -> Result<Option<SiloId>> {
-        let (mut id, mut store, mut tls) = (None, None, [None, None, None]);
+        self.read_env_beside(&mut None)
+    }
+
+    /// The same for a program that may have named a store. `storage` becomes the one that is chosen. Not a stable interface.
+    ///
+    /// # Errors
+    /// Also if the variable names another store.
+    #[doc(hidden)]
+    pub fn read_env_beside(&mut self, storage: &mut Option<String>) -> Result<Option<SiloId>> {
+        let (mut id, mut tls) = (None, [None, None, None]);
         for (name, setting) in settings_from_env()? {
             let named =
                 |error: Error| Error::new(error.kind(), format!("{}: {}", variable(name), error.message()));
             match (name, setting) {
                 ("silo_id", Setting::Text(text)) => id = Some(SiloId::new(text).map_err(named)?),
-                ("storage", Setting::Text(url)) if !url.starts_with("memory:") => store = url.parse().ok(),
                 ("tls_authority", Setting::Text(file)) => tls[0] = Some(file),
                 ("tls_certificate", Setting::Text(file)) => tls[1] = Some(file),
                 ("tls_key", Setting::Text(file)) => tls[2] = Some(file),
@@ -132,17 +141,13 @@ impl SiloConfig {
         if let Some(tls) = tls_of(tls)? {
             self.transport.tls = Some(tls);
         }
-        self.membership = self.membership.take().or(store);
+        *storage = self.adopt(choose_store(&[], &[self.source(storage.as_deref())], None)?)?;
         Ok(id)
     }
 
     fn apply(&mut self, name: &str, setting: Setting) -> Result<()> {
         match (name, setting) {
             ("membership", Setting::Text(url)) => self.membership = Some(url.parse()?),
-            ("cluster", Setting::Text(cluster)) => {
-                self.transport.cluster.clone_from(&cluster);
-                self.timing.cluster = cluster;
-            }
             ("listen", Setting::Text(at)) => self.set_listen(Endpoint::parse(name, &at)?),
             ("advertise", Setting::Text(at)) => self.advertise = Some(Endpoint::parse(name, &at)?),
             ("http", Setting::Text(at)) => self.http = Some(Endpoint::parse(name, &at)?),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quark_actors::host::{SimulatedNetwork, StartStore};
+use quark_actors::storage::StorageUrl;
 use quark_core::{Client, Error, host};
 
 use crate::base::boundary;
@@ -35,13 +36,13 @@ pub unsafe extern "C" fn quark_client_start(
 }
 
 fn start(config: &quark_config_t) -> quark_core::Result<quark_client_t> {
-    let mut settings = config.for_client()?;
+    let (mut settings, storage) = config.for_client()?;
+    storage.as_ref().map_or(Ok(()), StorageUrl::check_relative_file)?;
     let host = config.callback_host()?;
     placement::install(&host, &config.placements, &mut settings);
-    // QUARK_STORAGE may be meant for other programs, so a store that cannot be opened does not fail the start.
+    // Calls need no store, so one that cannot be opened does not fail the start.
     let warn = |error: &Error| tracing::warn!(target: quark_core::HANDLER, %error, "starts and handles need a running silo");
-    let store =
-        config.storage.as_ref().and_then(|url| StartStore::open(url, &mut settings).inspect_err(warn).ok());
+    let store = storage.as_ref().and_then(|url| StartStore::open(url, &mut settings).inspect_err(warn).ok());
     let simulated = SimulatedNetwork::of(&mut settings);
     let mut builder = Client::from_config(settings);
     if let Some(simulated) = &simulated {

@@ -47,14 +47,14 @@ pub unsafe extern "C" fn quark_silo_start(
 pub(super) fn start(
     config: &quark_config_t,
 ) -> quark_core::Result<(quark_silo_t, Option<WorkerTasks>, impl FnOnce() + use<>)> {
-    let mut settings = config.for_silo()?;
+    let (mut settings, storage) = config.for_silo()?;
     let host = config.callback_host()?;
-    if config.storage.is_some() {
+    if storage.is_some() {
         log::use_default();
     }
     placement::install(&host, &config.placements, &mut settings);
     let has_actors = !config.actors.is_empty() || !config.tasks.is_empty();
-    let (store, for_starts) = host.close_on_error(match &config.storage {
+    let (store, for_starts) = host.close_on_error(match &storage {
         Some(url) if has_actors => {
             open_store(url, config.max_state, &mut settings).map(|store| (Some(store), None))
         }

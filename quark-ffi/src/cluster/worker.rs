@@ -13,7 +13,8 @@ use crate::settings::config::{duration, quark_config_t};
 /// Runs the tasks and actors of a config until SIGTERM or SIGINT, and returns the exit code for `main`. See docs/languages/tasks.md.
 ///
 /// It first changes the config as `quark_config_from_env` does, and reads `QUARK_QUEUES`, `QUARK_MAX_TASKS` and `QUARK_DRAIN`. So the
-/// environment overrides the program. Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
+/// environment overrides the program, except that the worker does not start if the two name different stores or clusters.
+/// Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
 /// started, it prints one line on standard output. If the config has a loop, its callbacks run on this thread. You keep the config.
 ///
 /// After a signal, running tasks get `drain_ms` (0: 10 s) to end or to reach their next step, and the result is 0. If code still runs
@@ -41,8 +42,7 @@ fn live(config: &mut quark_config_t, drain_ms: u64) -> Result<()> {
     let settings = WorkerSettings { queues: config.queues.clone(), max_tasks: config.max_tasks, drain }
         .overridden_by_env()?;
     (config.queues, config.max_tasks) = (settings.queues.clone(), settings.max_tasks);
-    let store = config.storage.as_ref().ok_or_else(WorkerSettings::no_store)?;
-    WorkerSettings::choose_membership(&mut config.settings, store)?;
+    config.storage.as_ref().ok_or_else(WorkerSettings::no_store)?;
     let life =
         WorkerLife::begin(&settings, &Vec::from_iter(config.tasks.values().map(TaskFunction::settings)))?;
     let (silo, tasks, open) = start(config)?;

@@ -6,7 +6,7 @@ use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_actors::host::TaskSlots;
+use quark_actors::host::{SimulatedNetwork, TaskSlots};
 use quark_actors::storage::{StorageUrl, StoreOptions};
 use quark_core::{Endpoint, Error, Result, SiloConfig, SiloId, TransportConfig};
 
@@ -40,8 +40,8 @@ pub struct quark_config_t {
     pub(crate) max_tasks: usize,
     /// The queues whose jobs the silo takes; empty for all.
     pub(crate) queues: Vec<String>,
-    /// The store for the states of actors.
-    pub(crate) storage: Option<StorageUrl>,
+    /// The URL of the store.
+    pub(crate) storage: Option<String>,
     pub(crate) max_state: usize,
     pub(crate) placements: PlacementCallbacks,
     pub(crate) on_membership: Option<Callback<MembershipFn>>,
@@ -59,10 +59,20 @@ impl quark_config_t {
 
     /// Changes the settings whose environment variables are set.
     pub(crate) fn read_env(&mut self) -> Result<()> {
-        let id = self.settings.read_env()?;
+        let id = self.settings.read_env_beside(&mut self.storage)?;
         self.silo_id = self.silo_id.take().or_else(|| id.map(|id| id.to_string()));
-        self.storage = StorageUrl::from_env()?.or(self.storage.take());
-        Ok(())
+        self.storage.as_deref().map(str::parse::<StorageUrl>).transpose().map(drop)
+    }
+
+    /// Returns the settings and the store, with the defaults of the process. The silos and clients of a test take none of those.
+    fn chosen(&self) -> Result<(SiloConfig, Option<StorageUrl>)> {
+        self.check()?;
+        let mut settings = self.settings.clone();
+        let storage = match SimulatedNetwork::of(&mut settings) {
+            Some(_) => self.storage.clone(),
+            None => settings.take_defaults(self.storage.as_deref())?,
+        };
+        Ok((settings, storage.map(|url| url.parse()).transpose()?))
     }
 
     /// Fails if there are ownership callbacks, which only silos support.
@@ -78,19 +88,18 @@ impl quark_config_t {
         CallbackHost::new(self.callback_threads, self.event_loop.as_ref(), self.on_endings.as_ref())
     }
 
-    /// Settings of a silo.
-    pub(crate) fn for_silo(&self) -> Result<SiloConfig> {
-        self.check()?;
-        let mut settings = self.settings.clone();
+    /// Settings and store of a silo.
+    pub(crate) fn for_silo(&self) -> Result<(SiloConfig, Option<StorageUrl>)> {
+        let (mut settings, storage) = self.chosen()?;
         settings.silo_id = self.silo_id.as_ref().map_or_else(|| Ok(SiloId::generate()), SiloId::new)?;
         if !self.listens {
             return Err(Error::invalid("listen", "NULL", "only a transport can do without"));
         }
-        Ok(settings)
+        Ok((settings, storage))
     }
 
-    /// Settings of a client, which gets a generated id.
-    pub(crate) fn for_client(&self) -> Result<SiloConfig> {
+    /// Settings and store of a client, which gets a generated id.
+    pub(crate) fn for_client(&self) -> Result<(SiloConfig, Option<StorageUrl>)> {
         self.check()?;
         if self.handler.is_some()
             || !self.handlers.is_empty()
@@ -100,7 +109,7 @@ impl quark_config_t {
             return Err(Error::invalid("handler", "", "a client hosts nothing"));
         }
         self.check_owns_nothing()?;
-        Ok(self.settings.clone())
+        self.chosen()
     }
 
     /// Settings of a membership, with the silo id if it has one.
@@ -108,7 +117,7 @@ impl quark_config_t {
         self.check()?;
         self.check_owns_nothing()?;
         let id = self.silo_id.as_ref().map(SiloId::new).transpose()?;
-        Ok((id, self.settings.clone()))
+        Ok((id, self.chosen()?.0))
     }
 
     /// Settings of a transport: its id, the endpoint to listen on, if any, and the rest.
@@ -116,7 +125,7 @@ impl quark_config_t {
         self.check()?;
         let id = SiloId::new(self.silo_id.as_deref().unwrap_or_default())?;
         let listen = self.listens.then(|| self.settings.listen.clone());
-        Ok((id, listen, self.settings.transport.clone()))
+        Ok((id, listen, self.chosen()?.0.transport))
     }
 }
 
@@ -209,6 +218,8 @@ pub unsafe extern "C" fn quark_config_free(config: *mut quark_config_t) {
 /// Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
 /// docs/reference/settings.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
 /// called later take precedence.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, also if a variable names another store or cluster than the config has.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_from_env(config: *mut quark_config_t) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config.

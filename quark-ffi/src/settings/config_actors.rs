@@ -309,7 +309,8 @@ pub unsafe extern "C" fn quark_config_set_actor_threads(
 
 /// Sets the store for the states, reminders, messages and keys of actors:
 /// `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
-/// `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
+/// `sqlite:PATH`, or `memory://NAME` for tests. Default `QUARK_STORAGE`.
+/// Without a store, states live in memory and move with their actors. All silos of a
 /// cluster need the same store. A client, or a silo without actors, uses it for its starts, messages and questions about jobs
 /// while no silo runs that can take them. See docs/actors/state.md.
 #[unsafe(no_mangle)]
@@ -320,7 +321,9 @@ pub unsafe extern "C" fn quark_config_set_storage(
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe {
         apply_setting(config, "storage", |config| {
-            config.storage = Some(pointer::text(url, "storage")?.parse()?);
+            let url = pointer::text(url, "storage")?;
+            url.parse::<quark_actors::storage::StorageUrl>()?;
+            config.storage = Some(url.to_owned());
             Ok(())
         })
     }

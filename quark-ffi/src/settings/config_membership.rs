@@ -33,7 +33,7 @@ pub unsafe extern "C" fn quark_config_set_membership(
     }
 }
 
-/// Sets the cluster's name: 1 to 64 of the characters `A-Z a-z 0-9 ._-`. Default `quark`.
+/// Sets the cluster's name: 1 to 64 of the characters `A-Z a-z 0-9 ._-`. Default `QUARK_CLUSTER`, or `quark`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_cluster(
     config: *mut quark_config_t,
@@ -42,9 +42,7 @@ pub unsafe extern "C" fn quark_config_set_cluster(
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe {
         apply_setting(config, "cluster", |config| {
-            let name = pointer::text(name, "cluster")?;
-            name.clone_into(&mut config.settings.transport.cluster);
-            name.clone_into(&mut config.settings.timing.cluster);
+            config.settings.set_cluster(pointer::text(name, "cluster")?);
             Ok(())
         })
     }

@@ -63,6 +63,7 @@ static void settings_come_from_the_environment_unless_set_later(void) {
     setenv("QUARK_MEMBERSHIP", "memory://environment", 1);
     setenv("QUARK_ZONE", "from-env", 1);
     OK(quark_config_from_env(config));
+    unsetenv("QUARK_MEMBERSHIP");
     OK(quark_config_set_zone(config, "later"));
     setenv("QUARK_VIRTUAL_NODES", "many", 1);
     CHECK(quark_config_from_env(invalid) == QUARK_INVALID_ARGUMENT);

@@ -362,6 +362,7 @@ static void settings_from_the_environment() {
     setenv("QUARK_SILO_ID", "from-env", 1);
     setenv("QUARK_MEMBERSHIP", "memory://cpp-environment", 1);
     config.from_env();
+    unsetenv("QUARK_MEMBERSHIP");
     setenv("QUARK_VIRTUAL_NODES", "many", 1);
     CHECK(fails(quark::Silo::start(invalid.from_env()), QUARK_INVALID_ARGUMENT, "QUARK_VIRTUAL_NODES"));
     auto silo = quark::Silo::start(config);

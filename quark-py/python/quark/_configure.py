@@ -31,8 +31,8 @@ def configure(
     A function or a task may be given by its dotted path.
 
     Args:
-        storage: The URL of the store. Only a test's store and the option ``--storage`` override it.
-        cluster: The name that keeps applications in one store apart.
+        storage: The URL of the store. It must agree with ``QUARK_STORAGE``, if that is set too.
+        cluster: The name that keeps applications in one store apart. It must agree with ``QUARK_CLUSTER``.
         eager: Each start runs its job in this process until that ends or waits. For tests and development. With
             ``"inline"``, a ``def`` task runs on its caller's thread, and the start raises a task's exception.
         context: A function whose strings are added to the ``context`` of each start of a task. None is left out.

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Itera
 
 from ._runtime import configuration
 from ._runtime.errors import InvalidArgumentError
-from ._runtime.logging import warn_once
 from ._sql import driver_internals, joining, stand_in, turns
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
@@ -137,19 +136,19 @@ async def _send_async(connection: Any, message: Any, *cluster: str) -> Any:
 
 
 def _check_database(connection: Any) -> None:
-    """A driver has no hook after its commit, so its transaction takes the work even if the store is elsewhere."""
+    """A driver has no hook after its commit, so the work cannot be stored elsewhere."""
     if _needs_store() and not joining.is_store(_database_of(connection), lambda query: _execute(connection, Statement(query))):
-        _warn_of_other_store()
+        raise _other_store()
 
 
 async def _check_database_async(connection: Any) -> None:
     if _needs_store() and not await joining.is_store_async(_database_of(connection), lambda query: _execute_async(connection, Statement(query))):
-        _warn_of_other_store()
+        raise _other_store()
 
 
 def _needs_store() -> bool:
-    """Returns whether the settings name a store in which the work is expected."""
-    return configuration.named_store() is not None and stand_in.current() is None and not configuration.is_eager()
+    """Returns False if a test or ``eager`` takes the work."""
+    return stand_in.current() is None and not configuration.is_eager()
 
 
 def _database_of(connection: Any) -> tuple[Any, ...]:
@@ -159,12 +158,11 @@ def _database_of(connection: Any) -> tuple[Any, ...]:
     return connection.info.host, connection.info.port, connection.info.dbname
 
 
-def _warn_of_other_store() -> None:
-    text = (
-        "quark.sql writes to the database of its connection, but the settings name another store, so no worker of that "
-        "gets this work; connect to the database of the store, or start the task after the commit"
+def _other_store() -> InvalidArgumentError:
+    return InvalidArgumentError(
+        "connection: its database is not the store of this process, so no worker would get this work; connect to the "
+        "database of the store, or start the task after the commit"
     )
-    warn_once("quark.sql beside the store", text)
 
 
 def _execute(connection: Any, statement: Statement) -> Any:

@@ -8,7 +8,7 @@ use pyo3::types::{PyBytes, PyTuple};
 use quark_actors::Clock;
 use quark_actors::host::SimulatedNetwork;
 use quark_actors::jobs::{self, JobId, JobInfo, Signal, StepInfo};
-use quark_actors::storage::{self, StorageUrl};
+use quark_actors::storage::{self, StorageUrl, StoreOptions};
 use quark_core::{Result, host};
 
 use crate::actors::inherited_context::{self, CallOrigin};
@@ -110,17 +110,28 @@ pub(crate) fn open_files() -> usize {
     storage::open_files()
 }
 
+/// Opens a store for a cluster that was named, or else for the default one.
+pub(crate) fn open_in(
+    url: &StorageUrl,
+    cluster: Option<&str>,
+    mut options: StoreOptions,
+) -> Result<Arc<dyn storage::Store>> {
+    options.is_cluster_named = cluster.is_some();
+    storage::open_with(url, cluster.unwrap_or(&quark_core::MembershipConfig::default().cluster), options)
+}
+
 /// Opens the store of a URL for a program without a silo. With `memory://`, it has the clock of that test cluster.
+/// `cluster` is `None` if nothing has named it.
 pub(crate) fn open_for_program(
     py: Python<'_>,
     url: &str,
-    cluster: &str,
+    cluster: Option<&str>,
 ) -> PyResult<(Arc<dyn storage::Store>, Clock)> {
     interpreter_state::check_fork().or_raise(py)?;
     let url = url.parse().or_raise(py)?;
     let simulated = if let StorageUrl::Memory(name) = &url { SimulatedNetwork::named(name) } else { None };
     let clock = simulated.map(|simulated| simulated.clock).unwrap_or_default();
-    Ok((storage::open(&url, cluster).or_raise(py)?, clock))
+    Ok((open_in(&url, cluster, StoreOptions::default()).or_raise(py)?, clock))
 }
 
 /// The jobs of a cluster.
@@ -131,7 +142,8 @@ pub(crate) struct Jobs(pub(crate) jobs::Jobs);
 impl Jobs {
     /// Opens the store of a URL for a program that starts tasks.
     #[staticmethod]
-    fn in_store(py: Python<'_>, url: &str, cluster: &str) -> PyResult<Self> {
+    #[pyo3(signature = (url, cluster))]
+    fn in_store(py: Python<'_>, url: &str, cluster: Option<&str>) -> PyResult<Self> {
         let (store, clock) = open_for_program(py, url, cluster)?;
         Ok(Self(jobs::Jobs::in_store_with(&store, clock)))
     }

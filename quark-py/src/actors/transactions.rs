@@ -5,10 +5,8 @@ use std::sync::{Arc, Mutex};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use quark_actors::storage::transactions::{JoinedCommit, SqlError};
-use quark_actors::storage::{self, StorageUrl};
 use quark_core::BoxFuture;
 
-use crate::base::errors::OrRaise as _;
 use crate::bridge::async_or_blocking::{ReturnValue, run};
 use crate::bridge::asyncio_bridge::Bridge;
 
@@ -47,22 +45,6 @@ impl Transaction {
             commit.end(error.map(|(code, message)| SqlError { code, message }));
         }
     }
-}
-
-/// Runs a query for one string in the database of a store in PostgreSQL.
-#[pyfunction]
-#[pyo3(signature = (bridge, url, query))]
-pub(crate) fn ask_postgres<'py>(
-    py: Python<'py>,
-    bridge: Option<&Bound<'py, Bridge>>,
-    url: &str,
-    query: String,
-) -> PyResult<Bound<'py, PyAny>> {
-    let url: StorageUrl = url.parse().or_raise(py)?;
-    run(py, bridge, async move {
-        let text = storage::ask_postgres(&url, &query).await?;
-        Ok(ReturnValue::Other(Box::new(|py| text.into_py_any(py))))
-    })
 }
 
 /// How far the changes of a turn had come when a savepoint began.

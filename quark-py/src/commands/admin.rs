@@ -65,7 +65,8 @@ impl Admin {
 #[pymethods]
 impl Admin {
     #[new]
-    fn new(py: Python<'_>, url: &str, cluster: &str) -> PyResult<Self> {
+    #[pyo3(signature = (url, cluster))]
+    fn new(py: Python<'_>, url: &str, cluster: Option<&str>) -> PyResult<Self> {
         let (store, clock) = open_for_program(py, url, cluster)?;
         Ok(Self(catalog::Admin::of(&store, clock)))
     }

@@ -108,12 +108,13 @@ impl Store {
     }
 
     #[new]
-    fn new(py: Python<'_>, url: &str, cluster: &str) -> PyResult<Self> {
+    #[pyo3(signature = (url, cluster))]
+    fn new(py: Python<'_>, url: &str, cluster: Option<&str>) -> PyResult<Self> {
         let url = url.parse().or_raise(py)?;
         // Only silos limit the size of states.
         let mut options = StoreOptions::default();
         options.max_state = usize::MAX;
-        storage::open_with(&url, cluster, options).or_raise(py).map(Self)
+        crate::actors::jobs::open_in(&url, cluster, options).or_raise(py).map(Self)
     }
 
     /// Returns the page of records that follows `after`, or the first page. An empty list marks the end.

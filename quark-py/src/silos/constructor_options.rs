@@ -52,10 +52,7 @@ pub(crate) fn apply_option(
         "listen" => config.set_listen(Endpoint::parse(name, &text()?).or_raise(py)?),
         "advertise" => config.advertise = Some(Endpoint::parse(name, &text()?).or_raise(py)?),
         "http" => config.http = Some(Endpoint::parse(name, &text()?).or_raise(py)?),
-        "cluster" => {
-            config.transport.cluster = text()?;
-            config.timing.cluster.clone_from(&config.transport.cluster);
-        }
+        "cluster" => config.set_cluster(text()?),
         "virtual_nodes" => config.virtual_nodes = args::number(name, value)?,
         "min_silos" => config.timing.min_silos = args::number(name, value)?,
         "allow_plaintext" => config.set_allow_plaintext(args::flag(name, value)?),
@@ -135,7 +132,7 @@ fn tls(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Tls> {
 }
 
 /// Converts a function that returns a password or a user and a password. Its result never appears in messages.
-fn credentials(
+pub(super) fn credentials(
     name: &str,
     value: &Bound<'_, PyAny>,
 ) -> PyResult<impl Fn() -> quark_core::Result<(Option<String>, String)> + use<>> {

@@ -8,4 +8,5 @@ pub(crate) mod parts;
 pub(crate) mod placement;
 pub(crate) mod silo_or_client;
 pub(crate) mod simulated_network;
+pub(crate) mod store_choice;
 pub(crate) mod transport;

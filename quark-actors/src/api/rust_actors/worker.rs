@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_core::{Error, ErrorKind, Result, Silo, SiloBuilder, SiloConfig, SiloId, host, variable_text};
+use quark_core::{Error, ErrorKind, Result, Silo, SiloBuilder, SiloConfig, SiloId, host};
 use tokio::runtime::Builder;
 
 use super::tasks::{Task, add_tasks};
@@ -13,7 +13,8 @@ use crate::host::{Options, TaskSlots, TaskThreads, WorkerLife, WorkerSettings, W
 /// The threads that tokio allows for blocking code by default. Each task may need one more.
 const BLOCKING_THREADS: usize = 512;
 
-/// A worker for the `main` of a program. Environment variables override what its methods set.
+/// A worker for the `main` of a program. Environment variables override what its methods set, except that
+/// it does not start if they name another store or cluster.
 ///
 /// ```no_run
 /// use quark_actors::tasks::{Task, Worker};
@@ -105,12 +106,11 @@ impl Worker {
 
     fn live(mut self) -> Result<()> {
         let settings = self.settings.overridden_by_env()?;
-        if let Some(id) = self.config.read_env()? {
+        if let Some(id) = self.config.read_env_beside(&mut self.storage)? {
             self.config.silo_id = id;
         }
         let storage =
-            variable_text("QUARK_STORAGE")?.or(self.storage).ok_or_else(WorkerSettings::no_store)?;
-        WorkerSettings::choose_membership(&mut self.config, &storage.parse()?)?;
+            self.config.take_defaults(self.storage.as_deref())?.ok_or_else(WorkerSettings::no_store)?;
         let described = self.tasks.iter().map(Task::settings).collect::<Result<Vec<_>>>()?;
         let life = WorkerLife::begin(&settings, &described)?;
         let slots = TaskSlots::new(settings.max_tasks, &self.options.clock)?;

@@ -145,8 +145,8 @@ impl Inner {
 }
 
 /// See [`ask_postgres`](super::ask_postgres).
-pub(super) async fn ask(url: &PostgresUrl, query: &str) -> Result<Option<String>> {
-    let links = Links::new(url, "", StoreOptions::default())?;
+pub(super) async fn ask(url: &PostgresUrl, options: StoreOptions, query: &str) -> Result<Option<String>> {
+    let links = Links::new(url, "", options)?;
     links.reads().read_text(query).await.map_err(|error| links.named(&error.into()))
 }
 

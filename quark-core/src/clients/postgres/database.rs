@@ -105,7 +105,8 @@ impl PostgresDatabase {
     async fn open(&self, server: &Server, awaits_standbys: bool) -> Result<(Session, bool)> {
         let mut connection = self.dialer.dial(server).await?;
         let limit = self.installation.limit();
-        let rows = connection.query(Access::Read, DESCRIBE, &[], limit).await?;
+        let describe = format!("{DESCRIBE}, ({})", PostgresUrl::OTHER_SCHEMA);
+        let rows = connection.query(Access::Read, &describe, &[], limit).await?;
         let row = rows.first().ok_or_else(|| PostgresError::unreadable("description"))?;
         connection.set_server_process(row.try_get(6)?);
         if row.try_get(0)? {
@@ -124,6 +125,9 @@ impl PostgresDatabase {
         let (version, oldest): (i32, _) = (row.try_get(5)?, self.installation.part().oldest_server);
         if version < oldest {
             let problem = format!("is PostgreSQL {version}, and {oldest} or later is needed");
+            return Err(PostgresError::new(Cause::Setup, problem));
+        }
+        if let Some(problem) = self.dialer.url().problem_of_schema(row.try_get(7)?) {
             return Err(PostgresError::new(Cause::Setup, problem));
         }
         if awaits_standbys {

@@ -70,7 +70,7 @@ const ALIASES: [(&str, &str); 9] = [
 
 /// Options for the pools, statements and tables of other clients, which affect neither the way to the server nor its safety. Those
 /// for Kerberos matter only if the server asks for such a login, which is an error.
-const IGNORED: &str = "pgbouncer schema currentschema searchpath connectionlimit pooltimeout sockettimeout statementcachesize \
+const IGNORED: &str = "pgbouncer connectionlimit pooltimeout sockettimeout statementcachesize \
                        preparedstatementcachesize preparethreshold pooling minpoolsize maxpoolsize minimumpoolsize \
                        maximumpoolsize commandtimeout clientencoding fallbackapplicationname keepalives keepalivesidle \
                        keepalivesinterval keepalivescount tcpusertimeout tcpkeepalive loadbalancehosts uselibpqcompat supa \
@@ -95,7 +95,16 @@ const IN_VALUES: &AsciiSet = &IN_NAMES.remove(b'/').remove(b':').remove(b',');
 
 /// The address of a PostgreSQL database, with the options of the connection. `Debug` and `Display` hide the password.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct PostgresUrl(BTreeMap<&'static str, String>);
+pub struct PostgresUrl(BTreeMap<&'static str, String>, Schema);
+
+/// What tells whether a schema keeps the application apart from others in its database.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Schema {
+    /// The one that an option of another client names, unless it is `public`.
+    of_option: Option<String>,
+    /// The cluster has no name that could keep the application apart within the schema `quark`.
+    must_be_public: bool,
+}
 
 /// One of the servers that a URL names.
 #[derive(Clone, PartialEq, Eq)]
@@ -160,6 +169,50 @@ impl PostgresUrl {
             self.set("sslmode", mode)?;
         }
         self.check().map(|()| self)
+    }
+
+    /// Finds the schema to which the `search_path` of a session leads, or `NULL` for `public`. A role with the name `quark` has
+    /// Quark's own schema on its path. Not a stable interface.
+    #[doc(hidden)]
+    pub const OTHER_SCHEMA: &str = "SELECT nullif((array_remove(array_remove(current_schemas(false)::text[], 'quark'), \
+                                    'pg_catalog'))[1], 'public')";
+
+    /// Says why an application with such a schema must name its cluster. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unnamed_cluster(schema: &str) -> String {
+        format!(
+            "the search_path leads to the schema {schema:?}, but all schemas of a database share the cluster quark; \
+             give this application a cluster of its own, as with QUARK_CLUSTER=NAME, or name quark to keep the jobs that it has"
+        )
+    }
+
+    /// Without a named cluster, connections are refused if they lead to another schema than `public`. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_cluster(mut self, is_named: bool) -> Self {
+        self.1.must_be_public = !is_named;
+        self
+    }
+
+    /// Returns the reason to refuse a session for which [`OTHER_SCHEMA`](Self::OTHER_SCHEMA) has this result.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn problem_of_schema(&self, of_session: Option<&str>) -> Option<String> {
+        self.1
+            .of_option
+            .as_deref()
+            .or(of_session)
+            .filter(|_| self.1.must_be_public)
+            .map(Self::unnamed_cluster)
+    }
+
+    /// Returns true if both name the same servers and the same database.
+    pub(crate) fn is_same_database(&self, other: &Self) -> bool {
+        let place = |url: &Self| {
+            let name = url.get("dbname").or(url.get("user")).map(str::to_owned);
+            (url.servers(), name, url.get("service").map(str::to_owned))
+        };
+        place(self) == place(other)
     }
 
     /// Returns an option by libpq's name.
@@ -273,6 +326,11 @@ impl PostgresUrl {
             (Some(name), ..) => self.set(name, value),
             (None, "requiressl", _) => {
                 self.set("sslmode", if value.starts_with('1') { "require" } else { "prefer" })
+            }
+            (None, "schema" | "currentschema" | "searchpath", _) => {
+                let first = value.split(',').next().map(str::trim);
+                self.1.of_option = first.filter(|name| !matches!(*name, "" | "public")).map(str::to_owned);
+                Ok(())
             }
             (None, "sslpassword", "") => Ok(()),
             (None, "sslpassword", _) => Err(

@@ -110,6 +110,15 @@ impl RedisUrl {
         (server, ours.first().and_then(|option| option.strip_prefix("replicas=")))
     }
 
+    /// Returns true if both name the same servers and the same database.
+    pub(crate) fn is_same_database(&self, other: &Self) -> bool {
+        let service = |url: &Self| match &url.form {
+            RedisForm::Sentinel { service, .. } => Some(service.clone()),
+            RedisForm::Single | RedisForm::Cluster => None,
+        };
+        (&self.hosts, self.database, service(self)) == (&other.hosts, other.database, service(other))
+    }
+
     /// Returns true if the URL names a Redis Cluster.
     #[doc(hidden)]
     #[must_use]

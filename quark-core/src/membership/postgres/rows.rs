@@ -122,6 +122,7 @@ impl PostgresRows {
     ) -> Result<Self> {
         let (credentials, any_id) = (config.postgres_credentials.clone(), Box::new(|_: Option<&str>| Ok(())));
         let installation = Installation::new(&MEMBERSHIP_PART, ANSWER_LIMIT, any_id, Updates::AtFirstWrite);
+        let url = url.for_cluster(config.names_cluster());
         let database = PostgresDatabase::new("membership", &url, credentials, installation)?;
         let link = Arc::new(PostgresLink::new(database.clone(), false));
         let hints = Hints::new(PostgresHints::new(link.clone(), MEMBERSHIP_PART.name, &config.cluster));

@@ -22,5 +22,4 @@ def load(options: Options) -> None:
         print_program_error(error)
         raise SystemExit(1) from None
     if stores.framework is not None:
-        for name, value in stores.framework.variables().items():
-            environment.provide(name, value, "Django's settings")
+        environment.provide(stores.framework.variables())

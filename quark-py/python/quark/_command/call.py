@@ -9,7 +9,6 @@ from typing import List, Optional
 
 from .._quark import Jobs, Parts, variable
 from .._runtime.errors import MembershipUnavailableError
-from .._silo import local_cluster
 from .._silo.stores import jobs_if_usable
 from ..blocking import Client
 from . import arguments, output, start_options, stores, tasks
@@ -69,7 +68,7 @@ def run(options: Options) -> int:
     try:
         options.url()
     except UsageError as error:
-        if not (options.storage or local_cluster.storage()):
+        if not (options.storage or stores.file_of_folder()):
             raise
         return _run_in_store(options, error)
     if is_once:
@@ -96,7 +95,7 @@ def run(options: Options) -> int:
 def _jobs(options: Options, client: Client) -> Jobs:
     """Unlike that of a program, its cluster may be another than the settings name."""
     jobs = client._native.jobs(options.timeout)
-    return jobs if options.storage is None else jobs.or_in_store(jobs_if_usable(options.storage, options.cluster))
+    return jobs if options.storage is None else jobs.or_in_store(jobs_if_usable(options.storage, options.named_cluster))
 
 
 def _run_in_store(options: Options, no_cluster: UsageError) -> int:

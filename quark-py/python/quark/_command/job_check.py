@@ -5,16 +5,16 @@ import contextlib
 import logging
 import sys
 from collections.abc import Iterator
-from typing import Any, Callable
+from typing import Callable
 
-from .._runtime import configuration
-from .._silo import stores as task_stores
+from .._runtime.configuration import Source
 from ..admin import CheckReport, JobGroup
 from ..admin._check import check, starts_in_memory
 from . import output, stores
 from .options import Options
 from .run import discovery
 from .run.service import print_program_error
+from .run.settings import of_lifespan
 
 _BAR_COLUMNS = 30
 _FINDINGS = {
@@ -34,11 +34,9 @@ _UNCHECKED = {
 
 def run(options: Options, modules: list[str]) -> int:
     """Returns 1 if a job would do anything but wait as before or, with ``--strict``, if one was left out."""
-    defaults = {"storage": configuration.value("storage"), "cluster": configuration.cluster()}
-    left_to_program = [name for name, default in defaults.items() if getattr(options, name) == default]
     try:
         with starts_in_memory("import"):
-            report = asyncio.run(_check(options, discovery.Program(modules), left_to_program))
+            report = asyncio.run(_check(options, discovery.Program(modules)))
     except discovery.ProgramError as error:
         print_program_error(error)
         return 1
@@ -49,17 +47,17 @@ def run(options: Options, modules: list[str]) -> int:
     return int(bool(report.findings or options.strict and report.unchecked))
 
 
-async def _check(options: Options, program: discovery.Program, left_to_program: list[str]) -> CheckReport:
+async def _check(options: Options, program: discovery.Program) -> CheckReport:
     async with contextlib.AsyncExitStack() as lifespans:
         of_silo = await program.options(lifespans)
-        for name in left_to_program:
-            setattr(options, name, _setting(name, of_silo) or getattr(options, name))
-        if not isinstance(options.storage, (str, type(None))):
+        given = options.given or Source("")
+        if given.storage is None and not isinstance(of_silo.get("storage"), (str, type(None))):
             raise options.refused("the program has a store of its own, which keeps no jobs")
+        options.choose(of_lifespan(of_silo))
         admin = stores.admin(options)
         if not admin.types():
             problem = f"the cluster {options.cluster!r} has no jobs in this store"
-            if options.strict and "cluster" not in left_to_program:
+            if options.strict and given.cluster is not None:
                 raise options.refused(f"{problem}; check --cluster, or leave out --strict if it has none yet")
             output.warn(problem)
         if not options.verbose:  # The silo would log the forecasts as if they had happened.
@@ -67,14 +65,6 @@ async def _check(options: Options, program: discovery.Program, left_to_program: 
         with _progress_bar() as progress:
             return await check(admin._native, options.cluster, of_silo, progress)
     raise OSError("a lifespan has caught the error that has ended the check")
-
-
-def _setting(name: str, of_silo: dict[str, Any]) -> Any:
-    """Returns what the program names, as for a worker."""
-    framework = task_stores.framework
-    of_lifespan = configuration.Choice(of_silo[name], "a lifespan") if of_silo.get(name) else None
-    named = configuration.resolve(name, lambda: of_lifespan)
-    return named.value if named else framework and framework.variables().get(name)
 
 
 @contextlib.contextmanager

@@ -166,7 +166,7 @@ def why_unchanged(action: str, message: Message) -> str:
 @contextlib.contextmanager
 def _waker(options: Options, messages: _quark.Messages) -> Iterator[Callable[[], None]]:
     """Provides a function that wakes the receivers of the current page. It joins the cluster when it is first needed."""
-    client = options.client(Client) if options.membership else None
+    client = options.client(Client) if options.membership or options.choice.membership else None
     is_started = False
 
     def wake() -> None:

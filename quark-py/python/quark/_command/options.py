@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Callable, List, NoReturn, Optional, Seque
 
 from .._quark import storage_text, variable
 from .._runtime import configuration
+from .._runtime.configuration import Choice, Source
 from .._runtime.types import Tls
 from . import output
 
@@ -37,6 +38,11 @@ class Options(argparse.Namespace):
     app: Optional[str] = None
     membership: Optional[str]
     cluster: str
+    #: The same, unless that is only the default.
+    named_cluster: Optional[str] = None
+    #: What the command line itself has named.
+    given: Optional[Source] = None
+    choice: Choice
     start_timeout: Optional[float]
     verbose: int
 
@@ -97,30 +103,40 @@ class Options(argparse.Namespace):
     tls_certificate: Optional[str]
     tls_key: Optional[str]
 
+    def choose(self, *others: Source) -> None:
+        """Takes the store and the cluster of the process, as far as the command line names none."""
+        self.given = self.given or Source("an option", getattr(self, "storage", None), self.cluster)
+        self.take(configuration.choose(self.given, others=others))
+
+    def take_folder(self) -> None:
+        """Takes those of the worker in this folder, if no store is named."""
+        from .._silo import environment
+
+        if self.storage is None and self.given is not None:
+            self.take(environment.with_folder(self.choice, self.given))
+
+    def take(self, choice: Choice) -> None:
+        """Sets the options that a choice has decided."""
+        self.choice, self.storage = choice, choice.storage
+        self.cluster, self.named_cluster = choice.cluster, choice.named_cluster
+
     def url(self) -> str:
-        """Returns the membership URL, which is required unless ``quark run`` runs in this folder, or the store can be it."""
+        """Returns the membership URL: the one that is named, or that of the workers of the store."""
         if not self.membership:
             from .._silo import environment, local_cluster
 
-            runs, storage = local_cluster.runs(), getattr(self, "storage", None) or configuration.value("storage")
-            if not runs and isinstance(storage, str):
-                storage_text(storage)  # Refuses a wrong URL as that of the store.
-            if not runs and storage is not None and environment.is_server(storage):
-                self.membership = storage
-                return storage
-            if storage is not None and local_cluster.file_url(storage):
-                runs = runs or local_cluster.runs_of_file(storage)
+            if self.storage is not None:
+                storage_text(self.storage)  # Refuses a wrong URL as that of the store.
+            elif runs := local_cluster.runs():  # Its import may still be running, so this does not wait for its store.
+                self.cluster = self.named_cluster = self.named_cluster or runs[0].cluster
+            self.membership = environment.membership_of(self.choice)
+        if not self.membership:
             advice = "name the store with --storage URL, --app MODULE or QUARK_STORAGE, or give --membership URL if the workers have one"
-            if not runs and local_cluster.all_runs():
+            if self.storage is None and local_cluster.all_runs():
                 raise self.refused(f"the `quark run` in this folder has its settings from its program; {advice}")
-            if not runs:
-                other = "`quark status` and `quark jobs` need none" if storage else f"For workers elsewhere, {advice}"
-                problem = f"no worker runs in this folder; `quark run MODULE` starts one. {other}"
-                raise NoCluster(problem, f"quark {self.command}")
-            if storage is not None and runs[0].storage and not local_cluster.is_same(storage, runs[0].storage):
-                output.warn(f"the worker in this folder has the store {runs[0].storage}, and not the one that you name")
-            self.cluster = runs[0].cluster if self.cluster == "quark" else self.cluster
-            self.membership = local_cluster.membership(runs)
+            other = "`quark status` and `quark jobs` need none" if self.storage else f"For workers elsewhere, {advice}"
+            problem = "no worker has this store" if local_cluster.all_runs() else "no worker runs in this folder"
+            raise NoCluster(f"{problem}; `quark run MODULE` starts one. {other}", f"quark {self.command}")
         return self.membership
 
     def tls(self) -> Optional[Tls]:
@@ -141,7 +157,7 @@ class Options(argparse.Namespace):
         url = self.url()  # May change the cluster.
         return kind(
             membership=url,
-            cluster=self.cluster,
+            cluster=self.named_cluster,
             start_timeout=self.start_timeout,
             tls=self.tls(),
             allow_plaintext=self.allow_plaintext,
@@ -198,10 +214,14 @@ def parse(argv: Sequence[str]) -> Options:
         command = _command(name)
         parser = Parser(f"quark {name}", command.DESCRIPTION)
         command.add_options(parser)
-        if name != "run" and parser.get_default("cluster") is not None:
+        # A worker chooses its store after the import of its program.
+        if chooses := name != "run" and parser.get_default("has_cluster"):
             add_app(parser)
         parser.set_defaults(command=name, run=command.run)
-        return _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
+        options = _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
+        if chooses:
+            options.choose()
+        return options
     about = "".join(f"\n  quark {name:9} {_command(name).HELP}" for name in COMMANDS)
     parser = Parser("quark", f"Runs and starts tasks, workflows and actors, and shows what they do.\n{about}", EPILOG)
     parser.add_argument("--version", action="version", version=_command("version").text(), help="the same as quark version")
@@ -235,6 +255,12 @@ def add_app(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--app", metavar="MODULE", help="a module that names the store, with quark.configure")
 
 
+def add_cluster_name(sub: argparse.ArgumentParser) -> None:
+    """Adds the option of all commands that work within one cluster."""
+    sub.add_argument("--cluster", metavar="NAME", help="the cluster's name (default: quark)")
+    sub.set_defaults(has_cluster=True)
+
+
 def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> None:
     """Adds the options of commands that connect to a cluster."""
     sub.add_argument(
@@ -244,12 +270,7 @@ def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> 
         help="postgresql://USER@HOST/DATABASE, redis://HOST, gossip://BIND-HOST:PORT?seed=HOST:PORT or static://ID@HOST:PORT,..."
         + (f" (default: {default})" if default else ""),
     )
-    sub.add_argument(
-        "--cluster",
-        metavar="NAME",
-        default=configuration.cluster(),
-        help="the cluster's name (default: quark)",
-    )
+    add_cluster_name(sub)
     sub.add_argument(
         "--start-timeout", metavar="S", type=seconds, help="the timeout for the start, in seconds (default: 10)"
     )

@@ -66,7 +66,7 @@ class _SiloProcess:
         self._silo = Silo(
             silo_id,
             membership=options.url(),
-            cluster=options.cluster,
+            cluster=options.named_cluster,
             listen=options.listen,
             advertise=options.advertise,
             tls=options.tls(),

@@ -8,10 +8,9 @@ import time
 from typing import Callable, Tuple
 
 from .. import _quark
-from .._runtime import configuration
 from .._runtime.errors import QuarkError
 from . import output, stores
-from .options import Options
+from .options import Options, add_cluster_name
 from .state_export import Record, Reminder, collection_lines, export_lines, keys, records, reminders
 from .state_import import Import
 
@@ -56,12 +55,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
     sub.add_argument("words", metavar="TYPE ID", nargs="*", default=[], help="an actor, as in Cart ann or Cart/ann")
     stores.add_option(sub)
-    sub.add_argument(
-        "--cluster",
-        metavar="NAME",
-        default=configuration.cluster(),
-        help="the cluster's name (default: quark)",
-    )
+    add_cluster_name(sub)
     sub.add_argument("--replace", action="store_true", help="let an import replace what exists")
 
 

@@ -2,10 +2,9 @@
 
 import argparse
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Optional
 
 from .. import _quark
-from .._runtime import configuration
 from .._silo import local_cluster
 from . import output
 from .options import Options
@@ -19,7 +18,6 @@ def add_option(sub: argparse.ArgumentParser) -> None:
     sub.add_argument(
         "--storage",
         metavar="URL",
-        default=configuration.value("storage"),
         help="the store of the workers: postgresql://USER@HOST/DATABASE, sqlite:PATH or redis://HOST (default: that of --app,"
         " QUARK_STORAGE, or that of `quark run` in this folder)",
     )
@@ -27,19 +25,24 @@ def add_option(sub: argparse.ArgumentParser) -> None:
 
 def opened(options: Options, may_be_new: bool = False) -> _quark.Store:
     """Opens the store, which is required unless ``quark run`` has one in this folder."""
-    if options.storage is None and not _quark.variable("QUARK_MEMBERSHIP"):
-        options.storage = local_cluster.storage()
-        if options.cluster == "quark":
-            options.cluster = next((run.cluster for run in local_cluster.all_runs()), options.cluster)
-    if options.storage is None:
-        hint = "" if local_cluster.FOLDER.exists() else "; no `quark run` has a store in this folder"
-        raise options.refused(f"--storage URL is missing, and QUARK_STORAGE is not set{hint}; --app MODULE takes the store from your code")
+    is_named = options.storage is not None
+    if not _quark.variable("QUARK_MEMBERSHIP"):
+        options.take_folder()
+    if options.storage is None or not is_named and local_cluster.is_missing(options.storage):
+        hint = "" if options.storage is None else f"; there is no file {os.path.abspath(options.storage.removeprefix('sqlite:'))}"
+        options.storage = None
+        raise options.refused(output.printable(f"--storage URL is missing, and QUARK_STORAGE is not set{hint}; --app MODULE takes the store from your code"))
     if options.storage.startswith("memory:"):
         raise options.refused("memory:// is within one process")
-    scheme, _, path = options.storage.partition(":")
-    if scheme == "sqlite" and not may_be_new and path and not os.path.exists(path):
-        raise options.refused(output.printable(f"there is no file {path}"))
-    return _quark.Store(options.storage, options.cluster)
+    if not may_be_new and local_cluster.is_missing(options.storage):
+        raise options.refused(output.printable(f"there is no file {os.path.abspath(options.storage.removeprefix('sqlite:'))}"))
+    return _quark.Store(options.storage, options.named_cluster)
+
+
+def file_of_folder() -> Optional[str]:
+    """Returns the store of the worker in this folder, if that is a file which exists."""
+    url = local_cluster.storage()
+    return None if url is None or local_cluster.is_missing(url) else url
 
 
 def admin(options: Options) -> "Admin":
@@ -47,7 +50,7 @@ def admin(options: Options) -> "Admin":
     from ..admin import Admin  # Most commands start without it.
 
     opened(options)
-    return Admin(options.storage, options.cluster)
+    return Admin(options.storage, options.named_cluster)
 
 
 def warn_of_intake(store: _quark.Store) -> None:

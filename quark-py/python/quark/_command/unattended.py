@@ -4,7 +4,7 @@ from typing import Any, Optional
 
 from .. import _quark
 from .._runtime.errors import QuarkError
-from .._silo import environment, local_cluster
+from .._silo import local_cluster
 from . import output, stores
 from .options import Options, UsageError
 
@@ -15,7 +15,7 @@ def adopt_local_store(options: Options) -> bool:
     """Makes `options` name the SQLite file of the settings or of this folder, and a cluster without silos. Returns
     whether there is such a file.
     """
-    options.storage = local_cluster.file_url(options.storage or local_cluster.storage())
+    options.storage = local_cluster.file_url(options.storage or stores.file_of_folder())
     options.membership = "memory://nobody"
     return options.storage is not None
 
@@ -39,7 +39,7 @@ def problems(options: Options) -> list[dict[str, Any]]:
 
 def storage(options: Options) -> Optional[str]:
     """A database that is the membership is usually the store too."""
-    is_database = environment.is_server(options.membership) and not str(options.membership).startswith("gossip:")
+    is_database = options.membership is not None and not options.membership.startswith(("gossip:", "memory:"))
     runs = local_cluster.runs()
     of_folder = runs[0].storage if runs and options.membership == local_cluster.membership(runs) else None
     return options.storage or (options.membership if is_database else of_folder or None)

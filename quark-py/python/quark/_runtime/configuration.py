@@ -1,15 +1,11 @@
 """The settings of the project, from ``quark.configure`` and then from Django's ``QUARK``. `_configure.py` checks both.
 
-Every kind of process chooses its store and its cluster in this order:
-
-1. The store of a test, and within a job that of its worker, come before all settings.
-2. A value of ``configure`` comes next. Only an option of the command overrides it.
-3. Then comes what the program names in another way: a lifespan, Django's ``QUARK``, or a silo of the process.
-4. Then comes the variable, and last the default of the kind of process.
+It also collects the places that name a store or a cluster. `store_choice.rs` in the core decides between them.
 """
 
 import os
-from collections.abc import Iterable, Mapping
+import weakref
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Callable, Literal, NamedTuple, Optional, Union
 
 from .. import _quark
@@ -17,14 +13,42 @@ from .errors import InvalidArgumentError
 from .logging import warn_once
 
 CONFIGURE = "quark.configure"
-_WORKER = "the worker"
+DEFAULT_CLUSTER = "quark"
+#: The settings that are chosen together.
+CHOSEN = ("storage", "cluster", "membership")
+
+
+class Source(NamedTuple):
+    """What one place has named."""
+
+    name: str
+    storage: Optional[str] = None
+    cluster: Optional[str] = None
+    membership: Optional[str] = None
 
 
 class Choice(NamedTuple):
-    """The value of a setting, and where it comes from."""
+    """The store, the cluster and the membership of this process or of one object."""
 
-    value: Any
-    reason: str
+    storage: Optional[str]
+    named_cluster: Optional[str]
+    #: None with a store that is no server, unless it is named.
+    membership: Optional[str]
+    #: The name of the source of each setting that has one.
+    sources: dict[str, str]
+    #: False if the store is only a default.
+    is_named: bool
+
+    @property
+    def cluster(self) -> str:
+        return self.named_cluster or DEFAULT_CLUSTER
+
+
+class Framework(NamedTuple):
+    """The sources of a web framework."""
+
+    named: Callable[[], Source]
+    default: Callable[[], Optional[Source]]
 
 
 class Settings(NamedTuple):
@@ -43,8 +67,15 @@ class Settings(NamedTuple):
 _configured = _NONE = Settings()
 #: Returns the settings of a framework.
 of_framework: Callable[[], Settings] = lambda: _NONE  # noqa: E731
-#: The options of a worker's command, and from its start on, all that it has chosen.
-_overrides: dict[str, Choice] = {}
+framework: Optional[Framework] = None
+#: The options of a worker's command.
+_options: list[Source] = []
+#: What the worker of this process has chosen.
+_of_worker: Optional[Choice] = None
+#: Where its program has started a task before that.
+_early_start: Optional[Source] = None
+#: The silos of this process that have a store and belong to no test, and whether each runs tasks.
+_silos: "weakref.WeakKeyDictionary[_quark.SiloOrClient, tuple[Source, bool]]" = weakref.WeakKeyDictionary()
 _is_worker = False
 _has_made_silo = False
 
@@ -52,14 +83,13 @@ _has_made_silo = False
 def update(values: Mapping[str, Any]) -> None:
     """Takes checked arguments of ``configure``. None removes a setting."""
     global _configured
-    in_use = {name: chosen.value for name, chosen in _overrides.items() if chosen.reason == _WORKER}
-    if _is_worker and _has_made_silo:
-        in_use.update({name: getattr(_configured, name) for name in ("around", "max_payload", "defaults")})
-    _configured = _configured._replace(**values)
-    for name, old in in_use.items():
-        if values.get(name) not in (None, old):
+    if values.get("storage") or values.get("cluster"):
+        _check_with_worker(Source(CONFIGURE, values.get("storage"), values.get("cluster")))
+    for name in ("around", "max_payload", "defaults") if _is_worker and _has_made_silo else ():
+        if values.get(name) not in (None, getattr(_configured, name)):
             text = "quark.configure(%s=…) comes too late for this worker; call it while the tasks are imported"
             warn_once(f"late {name}", text, name)
+    _configured = _configured._replace(**values)
 
 
 def _first(name: str) -> Any:
@@ -99,32 +129,56 @@ def arounds_of_silo(own: Any) -> list[Any]:
     return found
 
 
-def resolve(name: str, of_program: Optional[Callable[[], Optional[Choice]]] = None) -> Optional[Choice]:
-    """Chooses ``storage``, ``cluster`` or ``membership``. Returns None if the default applies."""
-    if (given := getattr(_configured, name, None)) is not None:
-        return _overrides.get(name) or Choice(given, CONFIGURE)
-    return (None if of_program is None else of_program()) or _of_variable(name)
+def choose(
+    *arguments: Source, others: Sequence[Source] = (), default: Optional[Source] = None, of: Optional[Framework] = None
+) -> Choice:
+    """Chooses by the `arguments` of one object or command, or else by the settings and `others`.
+
+    The default of a framework comes before `default`. `of` stands in for the framework that is installed.
+    """
+    given, code = [*arguments, *_options], [*others, Source(CONFIGURE, _configured.storage, _configured.cluster)]
+    if _of_worker is not None:
+        given.append(Source("this worker", *_of_worker[:3]))
+    if (of := of or framework) is not None:
+        code.append(of.named())
+    found = _quark.choose_store(given, code, None)
+    if not (is_named := found[0] is not None) and (default := (of and of.default()) or default):
+        found = _quark.choose_store(given, code, default)
+    storage, cluster, membership = (one and one[0] for one in found)
+    return Choice(storage, cluster, membership, {name: one[1] for name, one in zip(CHOSEN, found) if one}, is_named)
 
 
-def named_store() -> Optional[str]:
-    """Returns the URL of the store if ``configure`` or the settings of a framework name one."""
-    return of_framework().storage if _configured.storage is None else value("storage")
+def of_process(*arguments: Source, of: Optional[Framework] = None) -> Choice:
+    """Also counts the workers within this process. A silo with only actors fills in what is not named."""
+    silos = [one for native, one in list(_silos.items()) if native.is_running] if _silos else []
+    workers = [source for source, has_tasks in silos if has_tasks]
+    choice = choose(*arguments, others=workers, of=of)
+    others = [
+        source._replace(cluster=choice.named_cluster or source.cluster)
+        for source, has_tasks in silos
+        if not has_tasks and (choice.storage is None or _quark.is_same_store(choice.storage, str(source.storage)))
+    ]
+    return choose(*arguments, others=[*workers, *others], of=of) if others else choice
 
 
-def _of_variable(name: str) -> Optional[Choice]:
-    variable = f"QUARK_{name.upper()}"
-    found = _quark.variable(variable)
-    return None if found is None else Choice(found, variable)
-
-
-def value(name: str) -> Optional[str]:
-    """Returns a setting of a program that has no other way to name it."""
-    chosen = resolve(name)
-    return None if chosen is None else str(chosen.value)
+def add_silo(native: _quark.SiloOrClient, storage: str, cluster: str, *, has_tasks: bool) -> None:
+    """Makes a silo a source for `of_process` while it runs."""
+    _silos[native] = Source(f"the silo {native.id!r} of this process", storage, cluster), has_tasks
 
 
 def cluster() -> str:
-    return value("cluster") or "quark"
+    """Returns the cluster of the work that this process sends."""
+    return of_process().cluster
+
+
+def named_cluster() -> Optional[str]:
+    """Returns the cluster that the settings name, whatever they say of the store."""
+    return choose(Source("", storage="memory:")).named_cluster
+
+
+def if_named(cluster: str) -> Optional[str]:
+    """Returns the name of a cluster, or None if this process has it only by default."""
+    return cluster if cluster != DEFAULT_CLUSTER or named_cluster() else None
 
 
 def has_context() -> bool:
@@ -145,12 +199,38 @@ def begin_worker(options: Iterable[str]) -> None:
     """Precedes a worker's import. Its command has put the values of these options into their variables."""
     global _is_worker
     _is_worker = True
-    _overrides.update({name: Choice(found.value, f"--{name}") for name in options if (found := _of_variable(name))})
+    _options[:] = [Source(f"--{name}", **{name: _quark.variable(f"QUARK_{name.upper()}")}) for name in options]
 
 
-def keep_for_worker(chosen: Mapping[str, str]) -> None:
+def is_loading() -> bool:
+    """Returns whether this process is a worker that has yet to choose its store."""
+    return _is_worker and _of_worker is None
+
+
+def note_early_start(storage: str, cluster: str) -> None:
+    """Binds such a worker to the store that its program has already used."""
+    global _early_start
+    _early_start = _early_start or Source("a start while the program was loaded", storage, cluster)
+
+
+def keep_for_worker(choice: Choice) -> None:
     """Has all threads use the settings with which their worker runs."""
-    _overrides.update({name: Choice(one, _WORKER) for name, one in chosen.items() if name not in _overrides})
+    global _of_worker, _is_worker
+    _of_worker, _is_worker = choice, True
+    if _early_start is not None:
+        _check_with_worker(_early_start)
+
+
+def of_worker() -> Optional[Choice]:
+    return _of_worker
+
+
+def _check_with_worker(source: Source) -> None:
+    """Raises an error if a source disagrees with the worker of this process, unless an option overrides it."""
+    if _of_worker is not None:
+        own = Source("this worker", _of_worker.storage, _of_worker.cluster)
+        options = [Source(by, **{name: ""}) for name, by in _of_worker.sources.items() if by.startswith("--")]
+        _quark.choose_store(options, [source, own], None)
 
 
 def has_eager_setting() -> bool:

@@ -29,6 +29,8 @@ silos_and_clients: "weakref.WeakSet[Any]" = weakref.WeakSet()
 stores: "weakref.WeakKeyDictionary[_quark.SiloOrClient, tuple[str, str]]" = weakref.WeakKeyDictionary()
 #: The names of the tasks and actor classes that each of those silos runs.
 types: "weakref.WeakKeyDictionary[_quark.SiloOrClient, set[str]]" = weakref.WeakKeyDictionary()
+#: By the URL of a store, the ``postgres_credentials`` of its silo.
+credentials: "dict[str, Any]" = {}
 
 
 def new_native(kind: Any, /, *values: Any) -> Any:

@@ -107,6 +107,8 @@ class HandlerContext:
         self.around: Optional[Surroundings] = None
         #: The name of the silo's cluster.
         self.cluster: Optional[str] = None
+        #: The same, unless that is only the default.
+        self.named_cluster: Optional[str] = None
         #: Returns the silo, which owns this context; None for a client or a transport.
         self.silo: Callable[[], Any] = (lambda: None) if silo is None else weakref.ref(silo)
         #: The types that a ``quark.ref`` has found running.

@@ -17,6 +17,7 @@ from .._runtime.blocked_loop import AsyncWork
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.types import _health, ActorId, Credentials, Explanation, Health, Seconds, SiloInfo, Tls
 from .._sql import stand_in
+from . import environment
 from .metrics import Metric, of_native
 
 if TYPE_CHECKING:
@@ -38,6 +39,8 @@ SiloT = TypeVar("SiloT", bound="SiloBase")
 ClientT = TypeVar("ClientT", bound="ClientBase")
 #: The default of `silo_id`. None is refused, because an unset variable gives it.
 _GENERATED: Any = ...
+#: The default of `membership` and `storage`.
+_OF_PROCESS: Any = ...
 
 
 def _import_proxy() -> Callable[..., Any]:
@@ -187,7 +190,7 @@ class Base:
         from . import stores
 
         jobs, context = self._native.jobs(timeout), self._context
-        return jobs if context.store or not context.cluster else jobs.or_in_store(stores.of_cluster(context.cluster))
+        return jobs if context.store or not context.cluster else jobs.or_in_store(stores.of_cluster(context.named_cluster))
 
     def jobs(self, actor: "Union[str, Type[Actor[Any]], Task[..., Any]]", *, status: "Optional[JobStatus]" = None, timeout: Optional[Seconds] = None) -> "Jobs":
         """Lists the jobs of a class, of a task, or of the type with this name, that have not ended or are remembered:
@@ -280,15 +283,15 @@ class SiloBase(Base):
         self,
         silo_id: str = _GENERATED,
         *,
-        membership: str,
+        membership: str = _OF_PROCESS,
         handler: Optional[Handler] = None,
         handlers: Optional[Mapping[str, Handler]] = None,
         actors: "Optional[Iterable[Union[Type[Actor[Any]], partial[Any]]]]" = None,
-        storage: "Union[str, Store, None]" = None,
+        storage: "Union[str, Store, None]" = _OF_PROCESS,
         listen: str = DEFAULT_LISTEN,
         advertise: Optional[str] = None,
         http: Optional[str] = None,
-        cluster: str = "quark",
+        cluster: Optional[str] = None,
         placement: Optional[Mapping[str, Placement]] = None,
         virtual_nodes: int = 150,
         default_timeout: Optional[Seconds] = None,
@@ -332,7 +335,7 @@ class SiloBase(Base):
         Args:
             silo_id: Unique in the cluster. By default, it is made of the machine's name, the process id and a random part.
             membership: The URL to find other silos: ``postgresql://…``, ``redis://…``, ``gossip://…``, ``static://…`` or
-                ``memory://…``.
+                ``memory://…``. By default, it is ``QUARK_MEMBERSHIP``, or follows from the store.
             handler: The fallback, for all actor types without a handler of their own. It also gets the calls of actors whose silos are down,
                 except those with a key, so prefer ``handlers``.
             handlers: Handlers by actor type. Without ``handler``, the silo owns only these types and its ``actors``.
@@ -344,7 +347,8 @@ class SiloBase(Base):
             drain: The time for which a stop waits for running work, also at the end of a ``with`` block (default 10).
             storage: The store for tasks, and for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
                 ``membership`` accepts, ``sqlite:PATH`` for silos on one machine, or a :class:`quark.storage.Store`.
-                Without a store, states live in memory: they move with the actors, but a crash loses them.
+                By default, it is the store that the process names. Without any, or with None, states live in memory:
+                they move with the actors, but a crash loses them.
             around: A function that takes a :class:`quark.Run` and returns a context manager, which surrounds that run of an actor's
                 code, on its thread or in its task. It sees the exception, but cannot suppress it.
             max_state: The maximum size of an actor's encoded state, and of each result and entry (default 3 MiB). Use the same value on all silos.
@@ -355,7 +359,7 @@ class SiloBase(Base):
             advertise: The endpoint that others dial, if it differs from ``listen``.
             http: The endpoint of an HTTP server for probes, metrics and the cluster's status page, as in
                 ``127.0.0.1:9464``. It has no TLS.
-            cluster: The name of the cluster. Silos refuse peers from other clusters.
+            cluster: The name of the cluster, by default that of the process, or ``quark``. Silos refuse peers from other clusters.
             placement: By actor type, the name of a policy: ``consistent-hash``, ``random``, ``prefer-local`` or
                 ``stateless-worker`` (round-robin, over silos in the same ``zone`` if there are any). Or a function
                 ``choose(actor_type, actor_id, silos, local)`` that returns the id of one of ``silos``, which serve the
@@ -405,12 +409,16 @@ class SiloBase(Base):
         _require_str("membership", membership)
         if drain is not None:
             self._drain = _quark.checked_time("drain", drain)
+        if storage is _OF_PROCESS and not actors and not tasks:
+            storage = None
+        choice = environment.for_object(membership, cluster, storage, is_silo=True)
+        storage, cluster = choice.storage, choice.cluster
         options = {
-            "membership": membership,
+            "membership": choice.membership,
             "listen": None if listen is DEFAULT_LISTEN else listen,
             "advertise": advertise,
             "http": http,
-            "cluster": cluster,
+            "cluster": choice.named_cluster,
             "placement": _plain_dict(placement),
             "virtual_nodes": virtual_nodes,
             "default_timeout": default_timeout,
@@ -448,7 +456,7 @@ class SiloBase(Base):
         if isinstance(queues, str):
             raise InvalidArgumentError(f"queues={queues!r}: must be a list, as in [{queues!r}]")
         self._context = requests.HandlerContext(self)
-        self._context.cluster = cluster
+        self._context.cluster, self._context.named_cluster = cluster, choice.named_cluster
         self._context.around = Surroundings.of_silo(around) if actors or tasks or around is not None else None
         native_handlers = _handlers.native_handlers(handler, handlers, self._context)
         native_actors: List[Any] = []
@@ -471,6 +479,10 @@ class SiloBase(Base):
             self._context.store = process.stores[self._native] = storage, cluster
             process.types[self._native] = {name for name, *_ in native_actors}
             stand_in.set_store(self._native.network, (storage, cluster))
+            if postgres_credentials is not None:
+                process.credentials[storage] = postgres_credentials
+            if stand_in.store_of(self._native.network) is None:
+                configuration.add_silo(self._native, storage, cluster, has_tasks=bool(tasks))
         on_loop = {name for name, _, needs_loop, _ in native_actors if needs_loop}
         task_names = {name for name, *_, settings in native_actors if "task" in settings}
         if len(native_actors) > len(task_names):
@@ -486,11 +498,9 @@ class SiloBase(Base):
         """Creates a silo from environment variables such as ``QUARK_SILO_ID`` and ``QUARK_MEMBERSHIP``. Arguments take
         precedence over them.
         """
-        from . import environment
-
         if silo_id is not None:
             options["silo_id"] = silo_id
-        return cls(**environment.silo_options(options, inspect.signature(SiloBase.__init__).parameters))
+        return cls(**environment.of_variables(options, inspect.signature(SiloBase.__init__).parameters))
 
     def owns(self, actor_type: str, actor_id: str) -> bool:
         """Returns whether this silo owns an actor in its current view and serves it.
@@ -521,8 +531,8 @@ class ClientBase(Base):
     def __init__(
         self,
         *,
-        membership: str,
-        cluster: str = "quark",
+        membership: str = _OF_PROCESS,
+        cluster: Optional[str] = None,
         placement: Optional[Mapping[str, Placement]] = None,
         zone: Optional[str] = None,
         default_timeout: Optional[Seconds] = None,
@@ -542,9 +552,10 @@ class ClientBase(Base):
         The options are those of :class:`quark.Silo`. ``stateless-worker`` prefers silos in the client's ``zone``.
         """
         _require_str("membership", membership)
+        choice = environment.for_object(membership, cluster, None, is_silo=False)
         options = {
-            "membership": membership,
-            "cluster": cluster,
+            "membership": choice.membership,
+            "cluster": choice.named_cluster,
             "placement": _plain_dict(placement),
             "zone": zone,
             "default_timeout": default_timeout,
@@ -561,15 +572,14 @@ class ClientBase(Base):
         }
         self._context = requests.HandlerContext()
         self._native = _quark.SiloOrClient(None, options, [], [])
-        self._context.cluster = cluster
+        self._context.cluster, self._context.named_cluster = choice.cluster, choice.named_cluster
         process.silos_and_clients.add(self._native)
 
     @classmethod
     def from_env(cls: "Type[ClientT]", **options: Any) -> "ClientT":
         """Creates a client from environment variables such as ``QUARK_MEMBERSHIP``. Arguments take precedence over them."""
-        from . import environment
-
-        return cls(**environment.client_options(options, inspect.signature(ClientBase.__init__).parameters))
+        names = inspect.signature(ClientBase.__init__).parameters.keys() - {"http"}  # QUARK_HTTP is a silo's port.
+        return cls(**environment.of_variables(options, names))
 
     @property
     def client_id(self) -> str:
@@ -598,7 +608,7 @@ class MembershipBase:
         self,
         url: str,
         *,
-        cluster: str = "quark",
+        cluster: Optional[str] = None,
         ttl: Optional[Seconds] = None,
         heartbeat: Optional[Seconds] = None,
         start_timeout: Optional[Seconds] = None,
@@ -607,7 +617,7 @@ class MembershipBase:
         allow_plaintext: bool = False,
     ) -> None:
         options = {
-            "cluster": cluster,
+            "cluster": environment.cluster_of_object(cluster),
             "ttl": ttl,
             "heartbeat": heartbeat,
             "start_timeout": start_timeout,
@@ -648,7 +658,7 @@ class TransportBase:
         *,
         handler: Handler,
         listen: Optional[str] = None,
-        cluster: str = "quark",
+        cluster: Optional[str] = None,
         max_payload: Optional[int] = None,
         transport: str = "http2",
         tls: Optional[Tls] = None,
@@ -657,7 +667,7 @@ class TransportBase:
     ) -> None:
         options = {
             "listen": listen,
-            "cluster": cluster,
+            "cluster": environment.cluster_of_object(cluster),
             "max_payload": max_payload,
             "transport": transport,
             "tls": tls,

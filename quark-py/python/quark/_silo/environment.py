@@ -1,72 +1,101 @@
-"""Options of silos and clients from environment variables."""
+"""The options that silos and clients take from their process: its settings, its variables and its folder."""
 
 import os
-from typing import Any, Dict, Iterable
+from collections.abc import Iterable, Mapping
+from typing import Any, Optional
 
 from .. import _quark
 from .._runtime import configuration
+from .._runtime.configuration import Choice, Source
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Tls
-from . import local_cluster
+from .._sql import stand_in
 
-#: The settings of ``quark run`` in this process, as far as they are no variables.
-defaults: Dict[str, str] = {}
-#: For each variable that `provide` has changed, where its value comes from.
-origins: Dict[str, str] = {}
-
-
-def provide(name: str, value: str, origin: str) -> None:
-    """Sets the variable of a setting, for a command that then reads it."""
-    variable = f"QUARK_{name.upper()}"
-    if (before := _quark.variable(variable)) != value:
-        origins[name] = origin if before is None else f"{origin}, in place of {origins.get(name, variable)}"
-        os.environ[variable] = value
+#: The source of the store that a process has if it names none.
+FOLDER = "the worker of this folder"
+_ARGUMENT = "an argument"
 
 
-def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
-    """Returns the constructor arguments for ``Silo.from_env``."""
-    found = _options(given, names)
-    if "membership" not in found and is_server(found.get("storage")):
-        found["membership"] = found["storage"]
-    if "membership" not in found:
-        raise InvalidArgumentError("membership is missing, and QUARK_MEMBERSHIP is not set")
-    if not found.get("actors") and not found.get("tasks") and "storage" not in given:
-        found.pop("storage", None)  # QUARK_STORAGE may be set for other programs on this machine.
-    return found
+def provide(settings: Mapping[str, str]) -> None:
+    """Sets the variables of settings, for a command or a program that then reads them."""
+    os.environ.update({f"QUARK_{name.upper()}": value for name, value in settings.items()})
 
 
-def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
-    """Returns the constructor arguments for ``Client.from_env``."""
-    found = _options(given, names)
-    # QUARK_HTTP is meant for a silo on the same machine.
-    found = {name: value for name, value in found.items() if name in given or name != "http"}
-    if "membership" not in found and not local_cluster.runs() and is_server(url := configuration.value("storage")):
-        found["membership"] = url
-    if "membership" not in found:
-        raise InvalidArgumentError(f"membership is missing, and QUARK_MEMBERSHIP is not set{_local_run()}")
-    return found
-
-
-def is_server(storage: object) -> bool:
-    """Returns whether this is the URL of a store that can also be the membership."""
-    return isinstance(storage, str) and not storage.startswith(("sqlite:", "memory:"))
-
-
-def _local_run() -> str:
-    """Returns how to reach a ``quark run`` in this folder, if there is one. A library must not pick a cluster by itself."""
-    for run in local_cluster.runs():
-        cluster = "" if run.cluster == "quark" else f" QUARK_CLUSTER='{run.cluster}'"
-        return f"; QUARK_MEMBERSHIP='{local_cluster.membership([run])}'{cluster} finds the `quark run` in this folder"
-    return ""
-
-
-def _options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
-    """Reads the options in ``names`` from the environment, and merges in ``given``, which takes precedence."""
-    found: Dict[str, Any] = {**defaults, **_quark.environment()}
-    found.update({name: value for name in ("storage", "cluster") if (value := configuration.value(name))})
+def of_variables(given: dict[str, Any], names: Iterable[str]) -> dict[str, Any]:
+    """Returns the arguments for ``from_env``: the variables of the options in `names`, unless they are `given`."""
+    found: dict[str, Any] = _quark.environment()
     files = [found.pop(f"tls_{name}", None) for name in ("authority", "certificate", "key")]
     if "tls" not in given and any(files):
         if files[0] is None:
             raise InvalidArgumentError("QUARK_TLS_AUTHORITY is missing")
         found["tls"] = Tls(*files)
-    return {**{name: value for name, value in found.items() if name in names}, **given}
+    wanted = set(names) - set(configuration.CHOSEN)
+    return {**{name: value for name, value in found.items() if name in wanted}, **given}
+
+
+def with_folder(choice: Choice, *arguments: Source) -> Choice:
+    """Gives a choice that has no store that of this folder. It still has none if the worker there has a server."""
+    if choice.storage is not None:
+        return choice
+    from . import local_cluster
+
+    # A worker's own import cannot wait for its end.
+    storage = local_cluster.DEFAULT_STORAGE if configuration.is_loading() else local_cluster.storage()
+    cluster = next((run.cluster for run in local_cluster.all_runs()), None)
+    return configuration.choose(*arguments, default=Source(FOLDER, storage, cluster))
+
+
+def membership_of(choice: Choice) -> Optional[str]:
+    """Returns the URL by which the workers of a store are found; None if it is no server, and none of them runs."""
+    if choice.membership is not None:
+        return choice.membership
+    from . import local_cluster
+
+    runs = local_cluster.runs_with(choice.storage)
+    return local_cluster.membership(runs) if runs else None
+
+
+def cluster_of_object(cluster: Optional[str]) -> Optional[str]:
+    """Returns the cluster of a membership or a transport, if one is named."""
+    return configuration.named_cluster() if cluster is None else cluster
+
+
+def for_object(membership: Any, cluster: Any, storage: Any, *, is_silo: bool) -> Choice:
+    """Chooses for a silo or a client. `membership` and `storage` are ``...`` if they are left out, and `cluster` None.
+
+    An argument stays as it is, so that the native module can refuse a wrong one.
+    """
+    given = {"storage": storage, "cluster": ... if cluster is None else cluster, "membership": membership}
+    own = Source(_ARGUMENT, **{name: one for name, one in given.items() if isinstance(one, str) and one.isprintable()})
+    if membership is ...:
+        choice = _with_membership(own, is_silo=is_silo, takes_store=storage is ...)
+    elif stand_in.store_of(str(own.membership).removeprefix("memory://")) is not None:
+        choice = Choice(None, configuration.DEFAULT_CLUSTER, None, {}, is_named=False)
+    else:
+        choice = configuration.choose(own)
+        choice = choice if stand_in.test_cluster() is None else choice._replace(storage=None)
+    storage, cluster, membership = (found if one is ... else one for one, found in zip(given.values(), choice))
+    return choice._replace(storage=storage, named_cluster=cluster, membership=membership)
+
+
+def _with_membership(own: Source, *, is_silo: bool, takes_store: bool) -> Choice:
+    if (of_test := stand_in.store_of(test := stand_in.test_cluster())) is not None:
+        return configuration.choose(own, Source("the test", *of_test, f"memory://{test}"))
+    choice = configuration.choose(own) if is_silo else configuration.of_process(own)
+    if choice.membership is not None:
+        if choice.storage is not None and choice.sources["membership"] == "the store":
+            _quark.storage_text(choice.storage)  # Refuses a wrong URL as that of the store.
+        return choice
+    choice = with_folder(choice, own)
+    if (membership := membership_of(choice)) is not None:
+        return choice._replace(membership=membership)
+    if choice.storage is None or (choice.sources["storage"] == FOLDER and not (is_silo and takes_store)):
+        raise InvalidArgumentError(
+            "membership is missing, and QUARK_MEMBERSHIP is not set; no store is named either, and no `quark run` is "
+            "found in this folder"
+        )
+    if choice.sources["storage"] == FOLDER:
+        from . import local_cluster
+
+        local_cluster.make_folder(local_cluster.FOLDER)
+    return choice._replace(membership=_quark.lone_membership(choice.storage))

@@ -16,8 +16,7 @@ from pathlib import Path
 from typing import Dict, Iterator, List, NamedTuple, Optional
 
 FOLDER = Path(".quark")
-_STATES = FOLDER / "states.db"
-DEFAULT_STORAGE = f"sqlite:{_STATES}"
+DEFAULT_STORAGE = f"sqlite:{FOLDER}/states.db"
 #: Below the ports that Linux hands out.
 _FIRST_PORT, _PORTS = 20_000, 10_000
 #: The store of a run that is importing its program, which may name one.
@@ -57,9 +56,11 @@ def _announcements(folder: Path) -> Dict[Path, Run]:
     return found
 
 
-def runs_of_file(url: str) -> List[Run]:
-    """Returns the silos of any folder that have this store of SQLite."""
-    return runs(_beside(str(file_url(url))))
+def runs_with(storage: Optional[str]) -> List[Run]:
+    """Returns the runs that have this store, which is no server: those of this folder, or else those of any. Without a store, all of this folder."""
+    file = file_url(storage)
+    here = [run for run in runs() if storage is None or run.storage in (file, UNDECIDED)]
+    return here or (runs(_beside(file)) if file else [])
 
 
 def membership(of: List[Run], port: int = 0) -> str:
@@ -69,9 +70,9 @@ def membership(of: List[Run], port: int = 0) -> str:
 
 
 def storage() -> Optional[str]:
-    """Returns the store of the runs in this folder, also after their end."""
+    """Returns the store of the runs in this folder, or else the default. None if theirs is no file."""
     end = time.monotonic() + _PATIENCE
-    while (found := next((run.storage for run in all_runs()), DEFAULT_STORAGE if _STATES.exists() else None)) == UNDECIDED:
+    while (found := next((run.storage for run in all_runs()), DEFAULT_STORAGE)) == UNDECIDED:
         if time.monotonic() > end:
             return DEFAULT_STORAGE
         time.sleep(0.05)
@@ -84,9 +85,9 @@ def file_url(storage: object) -> Optional[str]:
     return f"sqlite:{os.path.realpath(str(storage).removeprefix('sqlite:'))}" if is_file else None
 
 
-def is_same(storage: object, other: object) -> bool:
-    """Compares the URLs of two stores."""
-    return (file_url(storage) or storage) == (file_url(other) or other)
+def is_missing(storage: str) -> bool:
+    """Returns whether this is the URL of a file that does not exist."""
+    return file_url(storage) is not None and not os.path.exists(storage.removeprefix("sqlite:"))
 
 
 def can_be_joined() -> bool:
@@ -106,7 +107,7 @@ def joined(cluster: str, silos: int, storage: Optional[str]) -> Iterator[List[in
             free = _free_ports([port for run in others.values() for port in run.ports])
             # A run that has left for another membership has no ports, but its file is still named after one.
             ports = list(itertools.islice((port for port in free if _path(FOLDER, [port]) not in others), silos))
-            file = file_url(storage or DEFAULT_STORAGE) if storage or _STATES.exists() else UNDECIDED
+            file = file_url(storage) if storage else UNDECIDED
             stack.enter_context(_announced(FOLDER.absolute(), Run(cluster, ports, file)))
         yield ports
 
@@ -152,10 +153,14 @@ def _announced(folder: Path, run: Run) -> Iterator[None]:
             path.unlink(missing_ok=True)
 
 
-@contextlib.contextmanager
-def _locked(folder: Path) -> Iterator[None]:
+def make_folder(folder: Path) -> None:
     folder.mkdir(exist_ok=True)
     (folder / ".gitignore").write_text("*\n")
+
+
+@contextlib.contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    make_folder(folder)
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield

@@ -69,8 +69,8 @@ def ref(
     event loop, and block elsewhere. Anywhere, it names the receiver for a transaction:
     ``quark.sql.enqueue(connection, account.add, 5)``.
 
-    Only a transaction can reach another ``cluster``. The default is that of the running code, that of
-    ``QUARK_CLUSTER``, or ``quark``. The other arguments are those of :meth:`Silo.actor`.
+    Only a transaction can reach another ``cluster``. The default is that of the running code, or else that
+    of the process. The other arguments are those of :meth:`Silo.actor`.
     """
     plain = proxy(_RunningSilo(actor, cluster), actor, id, encoding=encoding, idempotency_key=idempotency_key)
     return with_terms(plain, delay, priority, if_exists)
@@ -106,7 +106,7 @@ class _RunningSilo(Unconnected):
         """The cluster of a test, or of ``eager``, takes the place of the one that the settings name."""
         if self.cluster in (None, context.cluster):
             return
-        if stand_in.store_of(context.network) is None or self.cluster != configuration.cluster():
+        if stand_in.store_of(context.network) is None or self.cluster != configuration.choose().cluster:
             problem = f"this code runs in the cluster {context.cluster!r}, and quark.ref reaches no other from there"
             advice = "leave cluster out, or use a quark.Client of that cluster"
             raise final(InvalidArgumentError(f"cluster={self.cluster!r}: {problem}; {advice}"))

@@ -8,7 +8,7 @@ from typing import Any, Callable, NamedTuple, Optional, Protocol
 
 from .. import _quark
 from .._runtime import configuration, logging, process
-from .._runtime.configuration import Choice
+from .._runtime.configuration import Source
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
@@ -19,7 +19,6 @@ from . import environment, local_cluster
 
 #: The seconds for which a fork waits until a file of SQLite is closed.
 _CLOSING = 2.0
-_SILO = "the store of this process's silo"
 
 _lock = threading.Lock()
 _open: "dict[Location, _OpenStore]" = {}
@@ -30,8 +29,10 @@ _inherited: "list[_OpenStore]" = []
 class _OpenStore:
     """Follows a file of SQLite that is deleted and made anew. Unlike a silo, it holds nothing of the old one."""
 
-    def __init__(self, url: str, cluster: str) -> None:
+    def __init__(self, url: str, cluster: Optional[str]) -> None:
         configuration.check_slashes(url)
+        if configuration.is_loading():  # A worker may create its file.
+            url = local_cluster.file_url(url) or url
         self._jobs = _quark.Jobs.in_store(url, cluster)
         self._file, self._cluster = local_cluster.file_url(url), cluster
         self._inode = self._current_inode()
@@ -54,15 +55,18 @@ class Location(NamedTuple):
     url: str
     cluster: str
 
-    def jobs(self) -> _quark.Jobs:
-        """Returns its jobs. A silo of this process shares its connections, and tells the workers of each change."""
+    def jobs(self, *, is_named: bool = False) -> _quark.Jobs:
+        """Returns its jobs. A silo of this process shares its connections, and tells the workers of each change.
+
+        `is_named` says that an argument has named the cluster.
+        """
         for native, location in list(process.stores.items()):
             if location == self and (found := native.own_store()) is not None:
                 return found
         with _lock:
             if self not in _open:
                 logging.install()
-                _open[self] = _OpenStore(self.url, self.cluster)
+                _open[self] = _OpenStore(self.url, self.cluster if is_named else configuration.if_named(self.cluster))
             return _open[self].jobs()
 
     def __repr__(self) -> str:
@@ -75,7 +79,7 @@ class Framework(Protocol):
     def location(self) -> Location: ...
 
     def variables(self) -> dict[str, str]:
-        """Returns the settings of a worker, such as ``storage``."""
+        """Returns the settings of a worker, such as ``listen``."""
 
     def has_lost_all_connections(self) -> bool:
         """Returns whether jobs that were given up hold all that jobs may have."""
@@ -131,100 +135,86 @@ def sender() -> Optional[Framework]:
 
 
 def location(task: str, *, may_be_eager: bool = True) -> Location:
-    """Returns the first store there is. That of ``eager`` takes only tasks."""
+    """Returns the store of the running job, of a test, or of this process. That of ``eager`` takes only tasks."""
     found = running_store() or stand_in.store_of(stand_in.test_cluster())
     if found is None and may_be_eager and (eager := eager_store.current()) is not None:
         found = eager.location
-    found = found or (framework and framework.location()) or _of_settings(task) or _of_folder()
-    if found is None:
-        raise InvalidArgumentError(
-            f"{task} has no store to be started in: give the URL of a database to quark.configure(storage=…) or in "
-            "QUARK_STORAGE, or run `quark run MODULE` in this folder first; in a test, use the fixture quark_worker"
-        )
-    return Location(*found)
+    if found is None and configuration.is_loading():
+        configuration.note_early_start(*(found := (framework and framework.location()) or _of_process(task)))
+    return Location(*(found or (framework and framework.location()) or _of_test_silo() or _of_process(task)))
 
 
-def of_cluster(cluster: str) -> Optional[_quark.Jobs]:
-    """Returns the store that the settings of this process name for a cluster, if they do."""
+def of_cluster(cluster: Optional[str]) -> Optional[_quark.Jobs]:
+    """Returns the store that the settings name for a cluster, if they do. None is the default cluster."""
     if stand_in.test_cluster() is not None:
         return None
-    if framework is not None:
-        url, name = framework.location() if framework.variables() else (None, None)
-    else:
-        url, name = configuration.value("storage"), configuration.value("cluster")
-    return jobs_if_usable(url, cluster) if url is not None and (name or cluster) == cluster else None
+    url, name, *_ = configuration.choose()
+    if framework is not None and url is not None:
+        url, name = framework.location()
+    is_same = name in (None, cluster or configuration.DEFAULT_CLUSTER)
+    return jobs_if_usable(url, cluster) if url is not None and is_same else None
 
 
-def jobs_if_usable(url: str, cluster: str) -> Optional[_quark.Jobs]:
+def jobs_if_usable(url: str, cluster: Optional[str]) -> Optional[_quark.Jobs]:
     """Opens a store for a client, which can do without."""
+    found = Location(url, cluster or configuration.DEFAULT_CLUSTER)
     try:
-        return None if url.startswith("memory:") else Location(url, cluster).jobs()
-    except QuarkError as error:  # The setting may be meant for other programs.
-        warn_once(f"unusable store of {cluster}", "starts and handles need a running silo: %s", error)
+        return None if url.startswith("memory:") else found.jobs(is_named=cluster is not None)
+    except QuarkError as error:
+        warn_once(f"unusable store of {found.cluster}", "starts and handles need a running silo: %s", error)
         return None
 
 
-def _of_settings(task: str) -> Optional[tuple[str, str]]:
-    if not process.stores:
-        chosen = configuration.resolve("storage")
-        return None if chosen is None else _outside_of_silos(chosen, configuration.cluster())
-    silos = {native: location for native, location in list(process.stores.items()) if native.is_running}
-    # A thread that a test has begun does not know of the test's cluster.
-    is_in_test = any(stand_in.store_of(native.network) for native in silos)
-    chosen = _of_silos(task, silos) if is_in_test else configuration.resolve("storage", lambda: _of_silos(task, silos))
-    if chosen is None or chosen.reason == _SILO:
-        return next(iter(silos.values()), None)
-    found = chosen.value, configuration.cluster()
-    if found in silos.values():
-        return found
-    found = _outside_of_silos(chosen, found[1])
-    if any(task in process.types.get(native, ()) for native in silos):
-        text = "%s is started in the store of %s, but this process runs it with another storage or cluster"
-        warn_once(f"other store of {task}", text, task, chosen.reason)
-    return found
-
-
-def _outside_of_silos(storage: Choice, cluster: str) -> tuple[str, str]:
-    """Checks a store that no silo of this process has."""
-    url, reason = storage
-    if url.startswith("memory:"):
-        raise InvalidArgumentError(f"{reason}={url!r}: is within one process, and this one runs no silo")
-    _compare_once(url, cluster, reason)
-    return url, cluster
-
-
-def _of_silos(task: str, silos: "dict[_quark.SiloOrClient, tuple[str, str]]") -> Optional[Choice]:
-    found = set(silos.values())
+def _of_test_silo() -> Optional[tuple[str, str]]:
+    """A thread that a test has begun does not know of the test's cluster."""
+    silos = list(process.stores.items()) if stand_in.clusters() else []
+    found = {store for native, store in silos if native.is_running and stand_in.store_of(native.network)}
     if len(found) > 1:
         problem = "the silos of this process have different stores or clusters"
-        raise InvalidArgumentError(f"{task} cannot be started from here: {problem}; start it within an actor or a task")
-    if found and not any(task in process.types.get(native, ()) for native in silos):
-        _compare_once(*next(iter(found)), f"{_SILO}, which does not run {task}")
-    return next((Choice(url, _SILO) for url, _ in found), None)
+        raise InvalidArgumentError(f"a task cannot be started from here: {problem}; start it within an actor or a task")
+    return next(iter(found), None)
 
 
-def _compare_with_folder(url: str, cluster: str, origin: str) -> None:
-    """Warns if this process starts tasks where the worker in its folder does not look."""
-    runs = [run for run in local_cluster.all_runs() if run.storage]
-    if runs and not any(local_cluster.is_same(run.storage, url) and run.cluster == cluster for run in runs):
+def _of_process(task: str) -> tuple[str, str]:
+    choice = environment.with_folder(configuration.of_process())
+    url, source = choice.storage, choice.sources.get("storage")
+    if source in (None, environment.FOLDER) or url is None:
+        return _file_of_folder(task, url), choice.cluster
+    silos = [
+        native for native, store in list(process.stores.items()) if store == (url, choice.cluster) and native.is_running
+    ]
+    if url.startswith("memory:") and not silos:
+        raise InvalidArgumentError(f"{source}={url!r}: is within one process, and this one runs no silo")
+    if not any(task in process.types.get(native, ()) for native in silos):
+        _compare_once(Source(str(source), url, choice.cluster))
+    return url, choice.cluster
+
+
+def _compare_with_folder(own: Source) -> None:
+    """Warns if this process starts tasks where the worker in its folder does not look. One elsewhere may do so."""
+    url, runs = str(own.storage), [run for run in local_cluster.all_runs() if run.storage]
+    if runs and not any(run.storage == local_cluster.file_url(url) and run.cluster == own.cluster for run in runs):
         text = "tasks are started in %s (%s, cluster %s), but the worker in this folder has %s (cluster %s)"
         place = _quark.storage_text(local_cluster.file_url(url) or url)
-        logging.logger("quark.handler").warning(text, place, origin, cluster, runs[0].storage, runs[0].cluster)
+        logging.logger("quark.handler").warning(text, place, own.name, own.cluster, runs[0].storage, runs[0].cluster)
 
 
-_compare_once: Callable[[str, str, str], None] = functools.lru_cache(maxsize=1024)(_compare_with_folder)
+_compare_once: Callable[[Source], None] = functools.lru_cache(maxsize=1024)(_compare_with_folder)
 
 
-def _of_folder() -> Optional[tuple[str, str]]:
-    # A worker's own import cannot wait for its end.
-    is_default = environment.defaults.get("storage") == local_cluster.DEFAULT_STORAGE
-    url, runs = local_cluster.DEFAULT_STORAGE if is_default else local_cluster.storage(), local_cluster.all_runs()
-    if url is None:
-        return None
+def _file_of_folder(task: str, url: Optional[str]) -> str:
+    """Returns the URL with its whole path. Only a worker creates that file."""
+    runs, path = local_cluster.all_runs(), os.path.abspath(str(url).removeprefix("sqlite:"))
+    if url is None or not (runs or os.path.exists(path)):
+        problem = f"there is no file {path}" if url else "that of the worker in this folder is a server"
+        raise InvalidArgumentError(
+            f"{task} has no store to be started in: {problem}. Give the URL of a database to "
+            "quark.configure(storage=…) or in QUARK_STORAGE, or run `quark run MODULE` in this folder first; in a "
+            "test, use the fixture quark_worker"
+        )
     if not runs:
         _warn_of_no_worker(url.removeprefix("sqlite:"))
-    cluster = configuration.value("cluster") or next((run.cluster for run in runs), "quark")
-    return "sqlite:" + os.path.abspath(url.removeprefix("sqlite:")), cluster
+    return f"sqlite:{path}"
 
 
 def _warn_of_no_worker(path: str) -> None:

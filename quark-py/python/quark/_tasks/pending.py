@@ -54,7 +54,8 @@ class Pending:
             if message.is_task and (runner := eager.runner()) is not None and runner.is_in_job():
                 runner.run([message.job_id])
         else:
-            self._messages.append((request, _location(message), message))
+            (location := _location(message)).jobs()  # A missing file is refused before the commit.
+            self._messages.append((request, location, message))
         self._requests.append(request)
         return message.id
 

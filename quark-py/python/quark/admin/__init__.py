@@ -57,14 +57,19 @@ class Admin:
     """
 
     def __init__(self, storage: Optional[str] = None, cluster: Optional[str] = None) -> None:
-        found = stores.location("Admin") if storage is None else (storage, configuration.cluster())
+        found = (
+            stores.location("Admin")
+            if storage is None
+            else (storage, cluster or configuration.named_cluster() or configuration.DEFAULT_CLUSTER)
+        )
         if not isinstance(found[0], str):
             raise TypeError(f"storage={shortened(storage)}: must be the URL of a store")
         scheme, _, path = found[0].partition(":")
         if scheme == "sqlite" and path and not os.path.exists(path):
             raise InvalidArgumentError(f"storage={shortened(found[0])}: there is no such file")
         self._storage, self._cluster = found[0], cluster or found[1]
-        self._native = _quark.Admin(found[0], self._cluster)
+        self._named_cluster = cluster or configuration.if_named(self._cluster)
+        self._native = _quark.Admin(found[0], self._named_cluster)
 
     def jobs(
         self,
@@ -116,7 +121,7 @@ class Admin:
 
     def queues(self) -> list[Queue]:
         """Returns the queues that have ready jobs or a worker, with their busy and free slots. See :meth:`workers`."""
-        return backlog_of(self._native, report_of(self._storage, self._cluster)).queues
+        return backlog_of(self._native, report_of(self._storage, self._named_cluster)).queues
 
     def workers(self) -> list[Worker]:
         """Asks the workers for their queues, slots and running jobs.
@@ -124,7 +129,7 @@ class Admin:
         It finds them as ``quark status`` does: by ``QUARK_MEMBERSHIP``, or else through the store. Unless this process
         runs a silo, each call joins the cluster as a client for a moment.
         """
-        return workers_of(report_of(self._storage, self._cluster))
+        return workers_of(report_of(self._storage, self._named_cluster))
 
     def check_jobs(self, *, tasks: Iterable[Any] = (), actors: Iterable[Any] = ()) -> CheckReport:
         """Replays the unfinished and failed jobs against these tasks and actor classes, as ``quark jobs check`` does.

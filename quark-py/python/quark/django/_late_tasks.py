@@ -47,7 +47,7 @@ class LateTasks:
             return []
         names: Iterable[str] = ()
         with contextlib.suppress(QuarkError):  # The worker names the problems of its store.
-            url, cluster = _settings.store_of_worker()
+            url, cluster = _settings.location()
             names = (store := self._store or _quark.Admin(url, cluster)).types()
             if self._store is not None:  # The first look has also connected.
                 self._next_look = began + _RESTING_FACTOR * (time.monotonic() - began)

@@ -1,4 +1,4 @@
-"""The options of silos and clients, from ``quark.configure``, the setting ``QUARK``, the environment and ``DATABASES``, in this order."""
+"""The options of silos and clients, from the setting ``QUARK``. The default store is the database of the project."""
 
 import inspect
 import os
@@ -12,17 +12,16 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from .. import _configure
 from .._runtime import configuration, spelling
-from .._runtime.configuration import Settings
+from .._runtime.configuration import Choice, Settings, Source
 from .._runtime.errors import InvalidArgumentError, NoSiloError
-from .._silo import local_cluster
+from .._silo import environment
 from .._silo.base import ClientBase, SiloBase
-from .._silo.environment import is_server
 from .._sql import joining
 
 #: The keys that are not passed to a silo or a client. Those of `Settings` reach them as the ones of ``quark.configure`` do.
-_OF_PROJECT = {"database", "connections", *Settings._fields} - {"storage", "cluster"}
+_OF_PROJECT = {"database", "connections", *Settings._fields}
 _NAMES = {*_OF_PROJECT, *inspect.signature(SiloBase).parameters} - {"actors", "tasks"}
-_OF_COMMANDS = "silo_id membership cluster storage listen advertise http allow_plaintext tls_authority tls_certificate tls_key".split()
+_OF_COMMANDS = "silo_id membership listen advertise http allow_plaintext tls_authority tls_certificate tls_key".split()
 #: Three such workers and their silos leave a third of PostgreSQL's 100 connections to the web servers.
 _CONNECTIONS = 16
 #: Among the parameters of a connection, those that only psycopg needs.
@@ -42,7 +41,7 @@ def database() -> str:
 
 def cluster() -> str:
     """Returns the name of the cluster."""
-    return _named("cluster") or "quark"
+    return _choice().cluster
 
 
 def install() -> None:
@@ -51,7 +50,7 @@ def install() -> None:
     _connections()
     if "database" in _given():
         database()
-    configuration.of_framework = _shared
+    configuration.of_framework, configuration.framework = _shared, _SOURCES
 
 
 def _shared() -> Settings:
@@ -82,57 +81,66 @@ def own_options() -> Dict[str, Any]:
 
 def variables() -> Dict[str, str]:
     """Returns the options that commands take from variables, so that their arguments come first, and each worker gets its own."""
-    found = {**_given(), "membership": membership(), "storage": _named("storage") or storage()}
-    if "cluster" in found:
-        found["cluster"] = cluster()
+    found = dict(_given())
     if "tls" in found:
         found.update({f"tls_{name}": getattr(found["tls"], name, None) for name in ("authority", "certificate", "key")})
-    return {name: str(found[name]) for name in _OF_COMMANDS if isinstance(found.get(name), (str, bool, os.PathLike))}
+    return {name: str(found[name]) for name in _OF_COMMANDS if isinstance(found.get(name), (str, bool, os.PathLike)) and found[name] != ""}
 
 
-def _named(name: str) -> Any:
-    given = getattr(_shared(), name) if name in Settings._fields else _given().get(name)
-    chosen = configuration.resolve(name, lambda: configuration.Choice(given, "QUARK") if given else None)
-    return chosen and chosen.value
+def _source() -> Source:
+    shared = _shared()
+    return Source("Django's QUARK", shared.storage, shared.cluster, _given().get("membership") or None)
 
 
-def storage() -> str:
-    """Returns the URL of the store. Beside a database of SQLite, that is a file of its own."""
+def _default() -> Optional[Source]:
+    """Beside a database of SQLite, the store is a file of its own."""
     connection: Any = connections[database()]
-    if _named("storage") is None and connection.vendor == "sqlite":
+    if connection.vendor == "sqlite":
         name = ".quark" if connection.is_in_memory_db() else os.fspath(connection.settings_dict["NAME"])
-        return f"sqlite:{os.path.abspath(name)}-quark.db"
-    return str(_named("storage") or _database_url("storage"))
+        return Source("Django's database", f"sqlite:{os.path.abspath(name)}-quark.db")
+    return Source("Django's database", database_url()) if connection.vendor == "postgresql" else None
 
 
-def store_of_worker() -> tuple[str, str]:
-    """Returns the URL and the cluster of ``manage.py quark``, whose options come first."""
-    return configuration.value("storage") or storage(), configuration.cluster()
+_SOURCES = configuration.Framework(_source, _default)
+
+
+def _choice() -> Choice:
+    return configuration.of_process(of=_SOURCES)
+
+
+def _named_storage() -> Optional[str]:
+    return choice.storage if (choice := _choice()).is_named else None
+
+
+def location() -> tuple[str, str]:
+    """Returns the URL of the store, and the cluster."""
+    if (choice := _choice()).storage is None:
+        connection: Any = connections[database()]
+        raise ImproperlyConfigured(f"DATABASES[{connection.alias!r}] is {connection.display_name}, not PostgreSQL, so QUARK['storage'] must be set")
+    return choice.storage, choice.cluster
 
 
 def shares_its_file() -> bool:
     """Returns whether the store is a file of SQLite that Django opens too. Each would then drop the locks of the other."""
     files = [os.path.realpath(one.settings_dict["NAME"]) for one in connections.all() if one.vendor == "sqlite"]
-    url = storage()
+    url = location()[0]
     return url.startswith("sqlite:") and os.path.realpath(url.removeprefix("sqlite:").partition("?")[0]) in files
 
 
 def membership() -> Optional[str]:
-    """Returns its URL; None for the cluster that ``manage.py quark`` forms in its folder."""
-    if _named("membership") or connections[database()].vendor == "postgresql":
-        return str(_named("membership") or _database_url("membership"))
-    return storage() if is_server(_named("storage") or storage()) else None
+    """Returns its URL; None if the store is a file that no ``manage.py quark`` has open."""
+    return environment.membership_of(_choice())
 
 
 def has_one_transaction() -> bool:
     """Returns whether both the database and the store are PostgreSQL. Only a connection can tell whether they are the same."""
-    given = _named("storage")
+    given = _named_storage()
     return connections[database()].vendor == "postgresql" and (given is None or joining.is_postgres(given))
 
 
 def is_own_database_the_store() -> bool:
     """The same, unless the URL of the store names another database."""
-    given, name = _named("storage"), re.escape(str(connections[database()].settings_dict["NAME"]))
+    given, name = _named_storage(), re.escape(str(connections[database()].settings_dict["NAME"]))
     return has_one_transaction() and (given is None or bool(re.search(rf"(/|dbname=){name}($|[?&\s])", unquote(given))))
 
 
@@ -152,9 +160,9 @@ def _connections() -> int:
 def client_options() -> Dict[str, Any]:
     """Returns the arguments for ``Client.from_env``. The port of ``http`` is the silo's."""
     names = inspect.signature(ClientBase).parameters.keys() - {"http", *_OF_PROJECT}
-    if (url := membership()) is None and not local_cluster.runs():
+    if (url := membership()) is None:
         raise NoSiloError("no `manage.py quark` runs in this folder; for one elsewhere, set QUARK['membership']")
-    return {**{name: value for name, value in _given().items() if name in names}, "cluster": cluster(), "membership": url or local_cluster.membership(local_cluster.runs())}
+    return {**{name: value for name, value in _given().items() if name in names}, "cluster": _choice().named_cluster, "membership": url}
 
 
 def _given() -> Mapping[str, Any]:
@@ -166,10 +174,9 @@ def _given() -> Mapping[str, Any]:
     return given
 
 
-def _database_url(purpose: str) -> str:
+def database_url() -> str:
+    """Returns the URL of the project's database, which must be PostgreSQL."""
     connection: Any = connections[database()]
-    if connection.vendor != "postgresql":
-        raise ImproperlyConfigured(f"DATABASES[{connection.alias!r}] is {connection.display_name}, not PostgreSQL, so QUARK[{purpose!r}] must be set")
     found = {name: str(value) for name, value in connection.get_connection_params().items() if name not in _OF_PSYCOPG and value is not None}
     role = connection.settings_dict["OPTIONS"].get("assume_role")
     if role:

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Callable, Optional
 
 from asgiref.sync import sync_to_async
-from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 from django.utils.functional import Promise
 
@@ -14,7 +13,7 @@ from .. import _quark
 from .._workflows.step_levels import is_in_atomic_task
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
-from .._silo import local_cluster, stores
+from .._silo import stores
 from .._silo.stores import Location
 from .._sql import joining, stand_in, turns
 from .._sql.outbox import Batch, Message
@@ -81,13 +80,11 @@ class Django:
     def location(self) -> Location:
         """Returns where their handles look."""
         found = stand_in.store_of(_test_cases.cluster_name()) if _test_cases.is_in_charge() else None
-        return Location(*found) if found else Location(_settings.storage(), _settings.cluster())
+        return Location(*(found or _settings.location()))
 
     def variables(self) -> dict[str, str]:
-        """Returns what ``manage.py quark`` gives to its workers; nothing if the project names no store."""
-        with contextlib.suppress(ImproperlyConfigured):
-            return _settings.variables()
-        return {}
+        """Returns what ``manage.py quark`` gives to its workers."""
+        return _settings.variables()
 
     def has_lost_all_connections(self) -> bool:
         """Returns whether jobs that were given up hold all that jobs may have to one database."""
@@ -200,7 +197,8 @@ def _has_transaction(connection: Any) -> bool:
 def _has_store(connection: Any) -> bool:
     """Returns whether work is stored through a connection."""
     database = tuple(str(connection.settings_dict.get(name)) for name in ("HOST", "PORT", "NAME", "OPTIONS"))
-    return _settings.has_one_transaction() and joining.is_store(database, functools.partial(_pending.ask_driver, connection))
+    ask = functools.partial(_pending.ask_driver, connection)
+    return connection.vendor == "postgresql" and joining.is_store(database, ask, own_url=_settings.database_url)
 
 
 def _connection_for_sending() -> Any:
@@ -217,7 +215,8 @@ def _connection_for_sending() -> Any:
 def _send(message: Message) -> Optional[str]:
     connection = _connection_for_sending()
     if _is_stored_after_commit(connection, message):
-        Batch.of_one(message).look_up(functools.partial(_jobs_for, message))
+        jobs = _jobs_for(message)  # A missing file is refused before the commit.
+        Batch.of_one(message).look_up(lambda: jobs)
     return _send_checked(connection, message)
 
 
@@ -237,7 +236,8 @@ def _send_many(batch: Batch) -> Optional[list[str]]:
         return None
     if is_in_test or is_after_commit:
         if is_after_commit:
-            batch.look_up(functools.partial(_jobs_for, first))
+            store = _jobs_for(first)
+            batch.look_up(lambda: store)
         else:
             batch.check()
         with _eager.postponed(connection):
@@ -279,7 +279,7 @@ def _is_stored_after_commit(connection: Any, message: Message) -> bool:
 
 def _jobs_for(message: Message) -> _quark.Jobs:
     """Returns the store that takes a message after the commit."""
-    return (stores.location("eager") if _is_eager(message) else Location(_settings.storage(), _settings.cluster())).jobs()
+    return (stores.location("eager") if _is_eager(message) else Location(*_settings.location())).jobs()
 
 
 def _is_eager(message: Message) -> bool:
@@ -307,7 +307,7 @@ def _store(messages: list[Message]) -> None:
     for some in filter(None, ([one for one in messages if _is_eager(one) == is_eager] for is_eager in (True, False))):
         _jobs_for(some[0]).store_all([one.request() for one in some])
     actors = {message.letter[:2] for message in messages if not message.is_task}
-    for actor in actors if actors and (_settings.membership() or local_cluster.runs()) else ():
+    for actor in actors if actors and _settings.membership() else ():
         with contextlib.suppress(QuarkError):
             for method, payload in (("quark.wake", b""), ("quark.resume", b"jobs"), ("quark.resume", b"delays")):
                 _client.client().notify(*actor, method, payload, timeout=1)

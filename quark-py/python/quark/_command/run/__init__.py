@@ -11,6 +11,7 @@ import re
 from typing import Dict
 
 from ..._quark import new_silo_id, variable
+from ..._runtime.configuration import CHOSEN, DEFAULT_CLUSTER
 from ..._silo import environment, local_cluster
 from ..options import Options, add_cluster, count, seconds
 
@@ -24,17 +25,13 @@ Runs a silo with the tasks and actors of a program until Ctrl-C or SIGTERM, then
   quark run shop:lifespan   what a function with @contextlib.asynccontextmanager yields; it ends after the silo
 
 Settings come from the options, quark.configure, and the variables of Silo.from_env. Without any, the store is
-.quark/states.db, and other programs in this folder find it. With tasks, a store in PostgreSQL or Redis is also the membership,
+.quark/states.db, and other programs in this folder find it. A store in PostgreSQL or Redis is also the membership,
 unless that is given. With several workers, SIGHUP restarts one after the other."""
 
 #: The options that stand for a variable.
 _SETTINGS = (
     "silo_id", "membership", "cluster", "storage", "listen", "advertise", "http", "tls_authority", "tls_certificate", "tls_key"
 )
-
-
-class _Default(str):
-    """The value of an option that was not given, so the program may still choose another."""
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
@@ -56,9 +53,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     ):
         sub.add_argument(option, metavar=value, dest=name, default=variable(f"QUARK_{name.upper()}"), help=text)
     add_cluster(sub)
-    sub.set_defaults(cluster=_Default(variable("QUARK_CLUSTER") or "quark"))
-    if (storage := variable("QUARK_STORAGE")) is not None:
-        sub.set_defaults(storage=_Default(storage))
+    sub.set_defaults(storage=None, membership=None)
 
 
 def _size(text: str) -> int:
@@ -75,7 +70,7 @@ def run(options: Options) -> int:
     from .life import Manager
     from .pool import hazards
     from .service import Service, tell_systemd
-    from .settings import NAMES, Launch
+    from .settings import Launch
     from .supervisor import Supervisor
 
     if options.max_memory is not None and options.pool == "thread":
@@ -83,17 +78,17 @@ def run(options: Options) -> int:
     if options.pool != "thread" and not hasattr(os, "fork"):
         raise options.refused(f"--pool {options.pool}: this system cannot fork; use --pool thread")
     origin, foreign = processes.Origin(), hazards.descriptors()
-    shared = {name: value for name in _SETTINGS if (value := getattr(options, name)) is not None and not isinstance(value, _Default)}
+    shared = {name: value for name in _SETTINGS if (value := getattr(options, name)) is not None}
     if options.allow_plaintext:
         shared["allow_plaintext"] = "true"
-    given = sorted(shared.keys() & NAMES)
-    for name in given:
-        environment.provide(name, shared.pop(name), f"--{name}")
+    given = sorted(shared.keys() & CHOSEN)
+    environment.provide({name: shared.pop(name) for name in given})
+    options.membership, options.cluster = variable("QUARK_MEMBERSHIP"), variable("QUARK_CLUSTER") or DEFAULT_CLUSTER
     is_supervised = options.reload or options.workers > 1
     with contextlib.ExitStack() as stack:
-        launch = Launch(environment.origins, [], "" if "silo_id" in shared else new_silo_id(), options=given)
+        launch = Launch([], "" if "silo_id" in shared else new_silo_id(), options=given)
         if options.membership is None and local_cluster.can_be_joined():
-            launch = launch._replace(ports=stack.enter_context(local_cluster.joined(options.cluster, options.workers, options.storage)))
+            launch = launch._replace(ports=stack.enter_context(local_cluster.joined(options.cluster, options.workers, variable("QUARK_STORAGE"))))
             shared.setdefault("silo_id", f"local-{launch.ports[0]}")
         if is_supervised:  # A worker that restarts keeps its id.
             shared.setdefault("silo_id", launch.other_id)

@@ -43,7 +43,7 @@ class Service(NamedTuple):
         settings = Settings(self.launch, warns=manager.greets)
         own = hazards.descriptors() - foreign
         try:
-            with logs.unless_program_configures(self.verbose, manager.name), settings.loading():
+            with logs.unless_program_configures(self.verbose, manager.name):
                 program = discovery.Program(self.targets)
             with contextlib.ExitStack() as after_loop:
                 of_pool = None
@@ -60,8 +60,7 @@ class Service(NamedTuple):
         self, program: discovery.Program, settings: Settings, of_pool: Optional[keeper.Keeper], manager: Manager, after_loop: contextlib.ExitStack
     ) -> int:
         async with contextlib.AsyncExitStack() as lifespans:
-            with settings.loading():
-                options = await program.options(lifespans)
+            options = await program.options(lifespans)
             given = {name: value for name, value in {"max_tasks": self.max_tasks, "drain": self.drain, "queues": self.queues or None}.items() if value is not None}
             options = {"start_timeout": self.start_timeout, **settings.resolve(options, lifespans), **given}
             if of_pool is not None and not all(task._definition.method.is_async for task in options["tasks"]):

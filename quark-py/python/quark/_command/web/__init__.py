@@ -6,7 +6,6 @@ import re
 from typing import Optional, Union
 
 from ... import _quark
-from ..._runtime import configuration
 from ..._runtime.errors import QuarkError
 from ...blocking import Client
 from .. import stores
@@ -68,6 +67,6 @@ def _store(options: Options) -> Union[_quark.Store, str]:
     try:
         return stores.opened(options)
     except (UsageError, QuarkError) as error:
-        if given != configuration.value("storage"):
+        if options.given is not None and options.given.storage is not None:
             raise
         return str(error)

@@ -17,8 +17,8 @@ import time
 from typing import Any, Callable, Optional
 
 from ...._host.lifecycle import Job, Runner
+from ...._runtime import configuration
 from ...._runtime.logging import warn_once
-from ...._silo import environment
 from ..logs import Log
 from .attempt import LAST_WORD
 from .child import Child
@@ -49,8 +49,8 @@ class Pool:
         self._keeper, self._size, self._max_memory, self._on_broken = keeper, size, max_memory, on_broken
         self._grace, self._loop = grace, asyncio.get_running_loop()
         variables = {name: value for name, value in os.environ.items() if name.startswith("QUARK_")}
-        defaults, wants_memory = dict(environment.defaults), max_memory is not None
-        self._welcome = Welcome(silo._native, silo._context.store, variables, defaults, wants_memory)
+        choice, wants_memory = configuration.of_worker(), max_memory is not None
+        self._welcome = Welcome(silo._native, silo._context.store, variables, choice, wants_memory)
         self._lock = threading.Lock()
         #: The one that has run last is at the end, and runs next.
         self._idle = [self._new_child() for _ in range(size)]

@@ -19,7 +19,7 @@ from ...._host.registration import runners_of_tasks
 from ...._runtime import configuration, process, requests
 from ...._runtime.around import Surroundings
 from ...._runtime.unwinding import other_threads_of
-from ...._silo import environment, stores
+from ...._silo import stores
 from .. import discovery, logs, processes
 from . import endings, keeper
 from .channel import Broken
@@ -89,13 +89,11 @@ def _run(load: Callable[[], discovery.Program], sockets: list[socket.socket]) ->
     with contextlib.suppress(Broken):
         welcome = link.welcome()
         os.environ.update(welcome.variables)
-        environment.defaults.update(welcome.defaults)
-        configuration.begin_worker(())
+        configuration.keep_for_worker(welcome.choice)
         if welcome.store is not None:
             process.stores[welcome.silo] = welcome.store
             process.new_native = lambda kind, /, *values: link.ask(Create(kind.__name__, values))
         program = load()
-        configuration.keep_for_worker(welcome.defaults)
         if stores.framework is not None:
             stores.framework.end_queries_with_process()
         with _Silo(welcome, program) as silo:
@@ -123,6 +121,8 @@ class _Silo:
             options, context = await program.options(lifespans, warns=False), requests.HandlerContext(self)
             context.store, context.cluster = welcome.store, welcome.store and welcome.store[1]
             self._context = context
+            if welcome.store is not None:
+                process.credentials[welcome.store[0]] = options.get("postgres_credentials")
             context.around = Surroundings.of_silo(options.get("around"))
             self._with_grace = {task.name for task in options["tasks"] if task._definition.grace is not None}
             self._runners.set_result(runners_of_tasks(options["tasks"], context, self))

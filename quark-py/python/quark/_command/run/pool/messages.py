@@ -23,7 +23,7 @@ class Welcome:
     store: Optional[tuple[str, str]]
     #: The settings that the worker has chosen after its import.
     variables: dict[str, str]
-    defaults: dict[str, str]
+    choice: Any
     #: The worker has a limit for the memory of a child.
     wants_memory: bool
 

@@ -56,8 +56,8 @@ class Command(BaseCommand):
 
     def handle(self, *words: str, **options: Any) -> None:
         """Also serves ``call_command``."""
-        for name, value in _settings.variables().items():
-            environment.provide(name, value, "Django's settings")
+        _settings.location()  # Refuses a project without a store.
+        environment.provide(_settings.variables())
         command, others = _command_in(list(words))
         verbosity = options["verbosity"]
         is_verbose = any(re.fullmatch("-v+|--verbose", word) for word in others)
