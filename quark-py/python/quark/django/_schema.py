@@ -24,7 +24,7 @@ def before_migrations(using: str = DEFAULT_DB_ALIAS, plan: Sequence[Any] = (), *
         return
     if _exists(connections[using]):
         if _run_script(connections[using], "updated"):
-            _quark.Rows(_quark.Store(_settings.storage(), _settings.cluster())).complete_update()
+            _quark.Rows(_quark.Store(*_settings.location())).complete_update()
         return
     for migration, is_backwards in plan or ():
         if migration.app_label == "quark":
