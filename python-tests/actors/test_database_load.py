@@ -20,8 +20,8 @@ from time_limits import keep_waiting
 pytestmark = pytest.mark.one_python
 NAMES = 100
 #: A silo reads the orders of operators once a second, so the server's counters need no clock.
-ORDERS = "read_actor_1"
-READY, HAS_NEW = "ready_tasks_13", "has_new_tasks_11"
+ORDERS = "read_actor"
+READY, HAS_NEW = "routed_tasks", "has_new_tasks"
 BUFFERS = "shared_blks_hit + shared_blks_read"
 #: A worker with 8 slots reads 32 tasks ahead, and each name's share is rounded up.
 WINDOW = 2 * (8 + 32)
@@ -161,10 +161,10 @@ async def test_a_new_key_costs_a_start_no_read_and_a_repeated_one_a_single_read(
 
 
 @pytest.mark.usefixtures("starts_here")
-async def test_a_list_of_starts_gives_the_index_the_expiries_that_the_trigger_would(server):
+async def test_a_list_of_starts_gives_the_index_their_expiries(server):
     expiries = None, 3600, datetime(2099, 1, 1, tzinfo=timezone.utc)
     await quark.astart_many(TASKS[0].using(expires=expires).prepare() for expires in expiries)
-    query = "SELECT ARRAY[count(expires), count(*) FILTER (WHERE expires = quark.expiry_13(sent, body, note))]"
+    query = "SELECT ARRAY[count(expires), count(*) FILTER (WHERE expires IN (sent + 3600000, 4070908800000))]"
     assert server.value(f"{query} FROM quark.job WHERE cluster = %s", server.cluster) == [2, 2]
 
 

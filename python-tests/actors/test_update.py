@@ -380,6 +380,23 @@ async def test_the_owner_runs_the_script_for_workers_with_another_role(shop):
 
 
 @on_postgres
+async def test_the_script_finds_a_worker_with_another_membership_and_gives_its_objects_to_the_owner(shop):
+    owner = f"owner_{secrets.token_hex(6)}"
+    shop.sql(f"CREATE ROLE {owner}")
+    shop.sql(f"GRANT CREATE ON DATABASE {urlsplit(shop.url).path[1:]} TO {owner}")
+    as_owner = f"{shop.url}{'&' if '?' in shop.url else '?'}options=-crole%3D{owner}"
+    old_worker = await shop.quark(OLD, "run", "shop", "--storage", as_owner, "--membership", "memory://elsewhere")
+    await old_worker.shows(READY)
+    await (await shop.schema(NEW)).shows(r"ERROR: .*workers of that format are alive \(the server process")
+    await stop(old_worker)
+
+    assert "ERROR" not in await (await shop.schema(NEW)).ends()
+    of_turns = "SELECT relowner::regrole::text FROM pg_class WHERE oid = 'quark.turn'::regclass"
+    of_starts = "SELECT proowner::regrole::text FROM pg_proc WHERE oid = 'quark.start_prepared'::regproc"
+    assert shop.sql(f"{of_turns} UNION {of_starts}") == [(owner,)]
+
+
+@on_postgres
 async def test_a_subscriber_that_was_updated_first_takes_the_mark_of_its_publisher(shop):
     await shop.left_by_the_release(["left"])
     assert "ERROR" not in await (await shop.schema(NEW)).ends()
@@ -404,7 +421,7 @@ async def test_migrate_of_django_updates_the_store_without_a_worker(shop):
     await (await migrate(OLD)).ends()
     old_worker, old, new = await shop.worker(OLD), await shop.client(OLD), await shop.client(NEW)
     await old_worker.shows(READY)
-    await fails(await migrate(NEW), "format 13, and workers of that format are alive")
+    await fails(await migrate(NEW), "workers of that format are alive")
     await stop(old_worker)
     id = await old("start_in_transaction('left', key='left')")
     await old.stop()
@@ -416,3 +433,13 @@ async def test_migrate_of_django_updates_the_store_without_a_worker(shop):
     worker = await shop.worker(NEW)
     await shop.has_run_once(["left", "new"], worker)
     assert UPDATED not in worker.output
+
+
+@pytest.mark.parametrize("kind", ["sqlite", "redis"])
+async def test_migrate_of_django_updates_a_store_that_is_not_its_database(shop):
+    [id] = await shop.left_by_the_release(["left"])
+    databases = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "django.db"}}
+    apps = ["django.contrib.contenttypes", "quark.django"]
+    (shop.folder / "settings.py").write_text(f"SECRET_KEY = 'test'\nINSTALLED_APPS = {apps}\nDATABASES = {databases}\n")
+    await (await shop.run(NEW, "-m", "django", "migrate", "--settings", "settings")).ends()
+    assert await (await shop.client(NEW))("start('left', key='left')") == id

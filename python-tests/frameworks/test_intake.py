@@ -299,9 +299,14 @@ async def test_an_index_serves_queries_of_states(database, as_json, condition):
     assert found == [("7",)] and "by_status" in plan and "Filter" not in plan
 
 
-@pytest.mark.parametrize("words", [["state", "export"], ["messages", "list"]])
-def test_commands_warn_of_messages_that_no_silo_has_taken_in(database, words):
-    command = [sys.executable, "-m", "quark", *words, "--storage", database.url, "--cluster", database.cluster]
+def test_an_export_has_the_messages_that_no_silo_has_taken_in(database):
+    enqueue(database, "ann", "put", "[1]")
+    command = [sys.executable, "-m", "quark", "state", "export", "--storage", database.url, "--cluster", database.cluster]
+    assert '"queue":"transactions"' in subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+
+def test_a_list_warns_of_messages_that_no_silo_has_taken_in(database):
+    command = [sys.executable, "-m", "quark", "messages", "list", "--storage", database.url, "--cluster", database.cluster]
     assert "transactions" not in subprocess.run(command, capture_output=True, text=True, check=True).stderr
     enqueue(database, "ann", "put", "[1]")
     assert "messages from transactions are left out" in subprocess.run(command, capture_output=True, text=True, check=True).stderr

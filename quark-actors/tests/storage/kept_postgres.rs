@@ -28,7 +28,6 @@ const UNNUMBERED: [(u8, &str); 4] = [
 ];
 const GUEST: &str = "CREATE ROLE shop LOGIN PASSWORD 'word'; GRANT ALL ON SCHEMA quark TO shop;
     GRANT ALL ON ALL TABLES IN SCHEMA quark TO shop; GRANT USAGE ON ALL SEQUENCES IN SCHEMA quark TO shop";
-const HAND_IN: &str = "SELECT quark.start('Cart', 'ann', 'add', '[7]', 'a key', 'intake')";
 
 fn store_of_records(server: &Postgres) -> std::sync::Arc<dyn Store> {
     open(&server.url().parse().unwrap(), "records").unwrap()
@@ -265,15 +264,11 @@ async fn a_routed_task_that_a_program_has_stored_in_format_11_gets_its_columns()
 }
 
 #[tokio::test]
-async fn a_kept_message_of_a_transaction_is_admitted_and_has_its_key() {
+async fn a_kept_message_of_a_transaction_is_admitted() {
     let server = Postgres::start("").unwrap();
     restore(&server, RELEASED);
-    server.sql("UPDATE quark.answer SET ends = quark.now_1() + 3600000 WHERE cluster = 'intake'").unwrap();
-    let first = server.sql(HAND_IN).unwrap();
-    server.sql(&postgres_schema()).unwrap();
-    let store = open(&server.url().parse().unwrap(), "intake").unwrap();
-    quark_actors::jobs::stored::StoredJobs::of(&store).complete_update().await.unwrap();
-    assert_eq!(server.sql(HAND_IN).unwrap(), first);
+    let store = fenced(open(&server.url().parse().unwrap(), "intake").unwrap()).await;
+    store.commits().unwrap().transactions().unwrap().admit(None).await.unwrap();
     let queues = store.commits().unwrap();
     let messages = queues
         .queues()

@@ -101,6 +101,16 @@ impl Store {
         Jobs(quark_actors::jobs::Jobs::in_store(&self.0))
     }
 
+    /// Moves the messages from transactions into their queues, as silos do.
+    fn admit(&self, py: Python<'_>) -> PyResult<()> {
+        let Some(commits) = self.0.commits() else { return Ok(()) };
+        Self::run(py, async move {
+            let Some(store) = commits.transactions() else { return Ok(()) };
+            while !store.admit(None).await?.is_empty() {}
+            Ok(())
+        })
+    }
+
     /// Returns true if messages from transactions wait for a silo to take them in.
     fn has_intake(&self, py: Python<'_>) -> bool {
         let asked = self.0.commits().and_then(|store| Some(store.transactions()?.has_intake()));

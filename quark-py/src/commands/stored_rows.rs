@@ -285,12 +285,6 @@ impl Rows {
         Store::run(py, async move { stored.import_old(rows).await })
     }
 
-    /// Converts the rows of a store whose layout the script of the schema has updated.
-    fn complete_update(&self, py: Python<'_>) -> PyResult<()> {
-        let stored = self.jobs.clone();
-        Store::run(py, async move { stored.complete_update().await })
-    }
-
     /// Each comes with true if a job holds it.
     fn keys(&self, py: Python<'_>, after: Option<(Actor, Key)>) -> PyResult<Vec<(Actor, Key, bool)>> {
         let after = after.map(|(actor, key)| (to_actor(actor), to_key(py, key)));

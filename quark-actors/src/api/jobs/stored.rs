@@ -15,7 +15,7 @@ use crate::engine::jobs::{migration, reads, restoring};
 use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::PortableJob;
 use crate::rules::jobs::migration::{Move, OldQueues, convert_message};
-use crate::storage::jobs::{Conversion, JobCursor, JobQuery, JobRow};
+use crate::storage::jobs::{JobCursor, JobQuery, JobRow};
 use crate::storage::queues::{Queue, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, Store};
 
@@ -45,12 +45,6 @@ impl StoredJobs {
     #[must_use]
     pub fn of(store: &Arc<dyn Store>) -> Self {
         Self { link: StoreLink::for_tool(store) }
-    }
-
-    /// Completes the update of a store whose layout a script has changed.
-    pub async fn complete_update(&self) -> Result<()> {
-        let is_begun = self.link.job_store()?.conversion().await? == Conversion::Begun;
-        if is_begun { migration::update(&self.link).await } else { Ok(()) }
     }
 
     /// Returns the keys of an export as they are to be stored. Those of an earlier release have other forms.

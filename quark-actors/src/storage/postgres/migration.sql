@@ -13,10 +13,11 @@ DECLARE
     -- The roles that may run Quark's own functions.
     workers text[] := ARRAY(SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
         FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.key_1'::regproc);
+    owner regrole := (SELECT relowner FROM pg_class WHERE oid = 'quark.queue'::regclass);
     kept oid[]; living text; added text; one record;
 BEGIN
 
-IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'quark.queue'::regclass), 'USAGE') THEN
+IF NOT pg_has_role(owner, 'USAGE') THEN
     RAISE insufficient_privilege USING MESSAGE = format('the store has format %s, and only the owner of its tables can update it to '
         'format 14; as that role, run `quark schema | psql DATABASE`', found_format);
 END IF;
@@ -27,6 +28,14 @@ IF to_regclass('quark.silo') IS NOT NULL THEN
     WHERE expires > date_part('epoch', clock_timestamp()) * 1000 AND cluster IS DISTINCT FROM current_setting('quark.probed', true)
         AND strpos(info, (SELECT id FROM quark.format WHERE part = 'store')) > 0;
 END IF;
+-- Workers with another membership show by their polls, to a role that may see their statements.
+FOR look IN 1..30 LOOP
+    EXIT WHEN living IS NOT NULL OR NOT has_table_privilege('pg_stat_activity', 'SELECT');
+    PERFORM pg_sleep(0.05), pg_stat_clear_snapshot();
+    SELECT string_agg('the server process ' || pid, ', ') INTO living FROM pg_stat_activity
+    WHERE datname = current_database() AND pid <> pg_backend_pid() AND query_start > now() AND query NOT LIKE '%DO $%'
+        AND query ~ 'quark\.(next_reminders|due_queues|due_jobs|expiring_jobs|ready_tasks|has_new_tasks|has_intake)_\d';
+END LOOP;
 IF living IS NOT NULL THEN
     RAISE object_in_use USING MESSAGE = format('the store has format %s, and workers of that format are alive (%s); stop all processes '
         'that run or start jobs, make a backup, and then update it to format 14', found_format, living);
@@ -166,6 +175,14 @@ GRANT EXECUTE ON FUNCTION quark.start_13 TO PUBLIC;
 
 ---------------------------------------------------------------- Privileges
 
+-- What an administrator has created belongs to the owner of the tables.
+FOR one IN
+    SELECT 'FUNCTION' AS kind, oid::regprocedure::text AS name FROM pg_proc WHERE pronamespace = 'quark'::regnamespace AND proowner <> owner
+    UNION ALL SELECT CASE relkind WHEN 'c' THEN 'TYPE' ELSE 'TABLE' END, oid::regclass::text FROM pg_class
+    WHERE relnamespace = 'quark'::regnamespace AND relkind IN ('r', 'v', 'c') AND relowner <> owner
+LOOP
+    EXECUTE format('ALTER %s %s OWNER TO %s', one.kind, one.name, owner);
+END LOOP;
 -- No grant has to be repeated. A role may do with new tables what it may do with messages.
 FOR one IN SELECT privilege_type, CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee
     FROM pg_class, aclexplode(relacl) WHERE oid = 'quark.message'::regclass

@@ -1672,7 +1672,11 @@ DECLARE
 BEGIN
     its_job := quark.job_id(s.type, a_id, s.job);
     own := head || convert_to(CASE WHEN s.is_tracked THEN its_job ELSE '' END, 'UTF8');
-    LOOP
+    -- At another level, the insert would fail for a row that the end of its job has changed since the snapshot.
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        SELECT body INTO known FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = its_key AND ends + 0 >= at;
+    END IF;
+    WHILE known IS NULL LOOP
         INSERT INTO quark.answer VALUES (CASE WHEN s.is_task THEN 221845392000000 ELSE at + kept END, cl, s.type, a_id, its_key, its_name, own)
         ON CONFLICT DO NOTHING;
         EXIT WHEN FOUND;

@@ -139,6 +139,9 @@ def _show(options: Options, store: _quark.Store, record: Record) -> None:
 def _export(options: Options, store: _quark.Store) -> None:
     if "+cluster:" in str(options.storage).partition("/")[0] and (problem := _quark.Rows(store).gather_messages()):
         output.warn(f"the export may lack messages that are between two shards: {problem}")
+    if store.has_intake():
+        # The export has their keys, which would drop them if they were sent again.
+        store.admit()
     stores.warn_of_intake(store)
     is_empty, count = True, _progress("written")
     for line in export_lines(store, output.warn, *options.words):

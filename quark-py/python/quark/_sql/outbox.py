@@ -117,6 +117,9 @@ class Message:
         """The same whether or not its sender gets a handle."""
         if self._job_id is None:
             self._job_id = _quark.id_before_commit(self.fields())
+            if self._key is not None:
+                receiver = self._job_id.rpartition(":")[0]
+                self._job_id = stand_in.id_of_key((receiver, self.letter.method, self._key), self._job_id)
         return self._job_id
 
     def give_out(self, job: str) -> None:

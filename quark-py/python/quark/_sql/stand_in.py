@@ -25,6 +25,8 @@ class Held(NamedTuple):
 _held: Dict[str, List[Held]] = {}
 #: Likewise, the URL of the store in which tasks are started, and the name of the cluster there.
 _stores: Dict[str, Tuple[str, str]] = {}
+#: Likewise, the id that each key has got first, because PostgreSQL would give that out again.
+_ids: Dict[str, Dict[Tuple[str, ...], str]] = {}
 #: The test clusters that also count on threads which their test has not begun, such as those of a server.
 _for_all: List[str] = []
 #: By the name of a test cluster, what stops the actors that its fixture runs.
@@ -92,6 +94,11 @@ def hold(cluster: str, held: Held) -> None:
     _held.get(cluster, []).append(held)
 
 
+def id_of_key(key: Tuple[str, ...], new: str) -> str:
+    """Returns the id for the job of a start with a key; `new` outside of test clusters."""
+    return new if (cluster := test_cluster()) is None else _ids.setdefault(cluster, {}).setdefault(key, new)
+
+
 def held_starts(cluster: str) -> List[str]:
     """Returns the ids of the jobs that are yet to be stored."""
     return [one.job for one in list(_held.get(cluster, ())) if one.job and one.request and one.holds()]
@@ -137,6 +144,7 @@ def jobs_of(cluster: str) -> _quark.Jobs:
 def remove(cluster: str) -> None:
     _held.pop(cluster, None)
     _stores.pop(cluster, None)
+    _ids.pop(cluster, None)
 
 
 def any_of(cluster: str) -> _quark.SiloOrClient:

@@ -165,6 +165,12 @@ def client_options() -> Dict[str, Any]:
     return {**{name: value for name, value in _given().items() if name in names}, "cluster": _choice().named_cluster, "membership": url}
 
 
+def options_for_update() -> Dict[str, Any]:
+    """Returns the arguments for a silo that only updates the store. The id and the addresses are those of the workers."""
+    names = _NAMES - {"silo_id", "listen", "advertise", "http", *_OF_PROJECT}
+    return {**{name: value for name, value in _given().items() if name in names}, "storage": location()[0], "cluster": _choice().named_cluster}
+
+
 def _given() -> Mapping[str, Any]:
     given = getattr(conf.settings, "QUARK", {})
     if not isinstance(given, Mapping):

@@ -4,7 +4,7 @@ from django.apps import AppConfig
 from django.db.models.signals import pre_migrate
 
 from .._silo import stores
-from . import _eager, _schema, _settings
+from . import _eager, _schema, _settings, _update
 from ._transactions import Django
 
 
@@ -19,4 +19,5 @@ class QuarkConfig(AppConfig):
         _settings.install()
         stores.framework = Django()
         _eager.install()
-        pre_migrate.connect(_schema.before_migrations)
+        pre_migrate.connect(_update.before_migrations)
+        pre_migrate.connect(_schema.before_data_migrations)

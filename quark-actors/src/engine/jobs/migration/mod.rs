@@ -66,8 +66,8 @@ pub(crate) async fn before_joining(link: StoreLink, lookout: Lookout) -> Result<
     update(&link).await
 }
 
-/// Updates a store unless it has today's format. The caller has made sure that no silo of an earlier one uses it.
-pub(crate) async fn update(link: &StoreLink) -> Result<()> {
+/// Updates a store unless it has today's format.
+async fn update(link: &StoreLink) -> Result<()> {
     let store = link.job_store()?;
     if store.conversion().await? == Conversion::Done {
         return Ok(());
