@@ -1,4 +1,4 @@
-"""A way to a store that a test can break."""
+"""A way to a store that a test can break or slow down."""
 
 import asyncio
 import contextlib
@@ -16,6 +16,8 @@ class Relay:
         self.breaks = 0
         #: The first request with these bytes begins the loss.
         self.trigger: Optional[bytes] = None
+        #: The speed of each connection in each direction.
+        self.bytes_a_second: Optional[int] = None
         self._server = urlsplit(server)
         self._connections: set[Any] = set()
 
@@ -24,6 +26,8 @@ class Relay:
             while (data := await source.read(1 << 16)) and not (are_answers and self.loses_answers):
                 if self.trigger and self.trigger in data:
                     self.loses_answers, self.trigger = True, None
+                if self.bytes_a_second:
+                    await asyncio.sleep(len(data) / self.bytes_a_second)
                 sink.write(data)
             self.breaks += bool(data)
 

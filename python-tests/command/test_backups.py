@@ -118,10 +118,10 @@ async def snapshot(redis: OwnRedis) -> None:
 
 
 async def test_nothing_starts_on_a_snapshot_of_redis_whose_silos_write_elsewhere(tmp_path: Path) -> None:
-    with OwnRedis("--dir", str(tmp_path)) as original, contextlib.ExitStack() as stack:
+    with OwnRedis("--dir", str(tmp_path), "--appendonly", "no") as original, contextlib.ExitStack() as stack:
         async with quark.Silo("live", membership=original.url, actors=[Log]):
             await snapshot(original)
-            copy = stack.enter_context(OwnRedis("--dir", str(tmp_path))).url
+            copy = stack.enter_context(OwnRedis("--dir", str(tmp_path), "--appendonly", "no")).url
             for drill in (quark.Silo("drill", membership=copy, actors=[Log], start_timeout=2), quark.Client(membership=copy, start_timeout=2)):
                 with pytest.raises(quark.MembershipUnavailableError, match="the silo live runs at .* restored copy"):
                     await drill.start()
@@ -130,7 +130,7 @@ async def test_nothing_starts_on_a_snapshot_of_redis_whose_silos_write_elsewhere
 
 
 async def test_a_restart_of_redis_from_its_snapshot_is_not_taken_for_a_copy(tmp_path: Path) -> None:
-    with OwnRedis("--dir", str(tmp_path)) as redis:
+    with OwnRedis("--dir", str(tmp_path), "--appendonly", "no") as redis:
         async with quark.Silo("live", membership=redis.url, actors=[Log]):
             await snapshot(redis)
             redis.kill()

@@ -84,7 +84,7 @@ def test_top_finds_an_actor_that_keeps_others_waiting(url: str) -> None:
 
 def test_web_serves_the_page(url: str) -> None:
     with child("web", "--listen", "127.0.0.1:0", "--membership", url) as web:
-        address = web.wait_for(r"(http://\S+)").group(1)
-        with urllib.request.urlopen(f"{address}/status", timeout=20) as answer:
+        address, token = web.wait_for(r"(http://\S+)/#token=(\S+)\n").groups()
+        with urllib.request.urlopen(urllib.request.Request(f"{address}/status", headers={"X-Quark-Token": token}), timeout=20) as answer:
             assert {silo["id"] for silo in json.load(answer)["silos"]} == {"a", "b"}
         assert web.end(signal.SIGINT) == 130

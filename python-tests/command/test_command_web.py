@@ -5,6 +5,8 @@ import contextlib
 import http.client
 import json
 import os
+import pathlib
+import os
 import shutil
 import signal
 import sqlite3
@@ -140,7 +142,7 @@ class Shop:
         self.link, self.address, self.token = web.wait_for(r"(http://(\S+)/#token=(\S+))\n").groups()
 
     def get(self, view: str, **parameters: Any) -> Dict[str, Any]:
-        status, text, _ = ask(self.address, f"/store/{view}?{urlencode(parameters)}")
+        status, text, _ = ask(self.address, f"/store/{view}?{urlencode(parameters)}", X_Quark_Token=self.token)
         assert status == 200, text
         return json.loads(text)
 
@@ -345,7 +347,7 @@ def test_an_actor_shows_its_last_write_and_its_logs_and_maps_in_pages(shop: Shop
     ],
 )
 def test_a_wrong_parameter_is_named(shop: Shop, path: str, named: str) -> None:
-    status, text, _ = ask(shop.address, f"/store/{path}")
+    status, text, _ = ask(shop.address, f"/store/{path}", X_Quark_Token=shop.token)
     assert status == 400 and named in text, text
 
 
@@ -374,7 +376,7 @@ def test_nothing_changes_without_the_token_or_from_another_site(shop: Shop) -> N
     assert ask(shop.address, path, "POST", Authorization=token, Origin=own)[0] == 200
 
 
-def test_only_this_machine_reads_values_without_the_token(shop: Shop) -> None:
+def test_nobody_reads_values_without_the_token(shop: Shop) -> None:
     shop.silo.actor(Stock, "secret").add(4711)
     store, live, token = "/store/actor?type=Stock&id=secret", "/status?actor=Stock/secret", f"Bearer {shop.token}"
 
@@ -382,11 +384,20 @@ def test_only_this_machine_reads_values_without_the_token(shop: Shop) -> None:
         return '"4711"' in ask(shop.address, path, **headers)[1]
 
     for path in (store, live):
-        assert sees(path) and sees(path, Host="localhost:1") and sees(path, Host="[::1]:1")
-        assert not sees(path, Host="rebound.test") and not sees(path, X_Forwarded_For="192.0.2.1")
+        assert ask(shop.address, path)[0] == 401 and not sees(path) and not sees(path, Host="localhost:1")
         assert sees(path, Host="proxy.test", X_Forwarded_For="192.0.2.1", Authorization=token)
     assert ask(shop.address, "/", Host="proxy.test")[0] == 200
-    assert not sees(store, Sec_Fetch_Site="cross-site")
+    assert not sees(store, Sec_Fetch_Site="cross-site", Authorization=token)
+
+
+def test_the_inner_server_of_the_page_needs_the_token_too(shop: Shop) -> None:
+    process = pathlib.Path("/proc", str(shop.web.process.pid))
+    files = {os.path.realpath(file).rpartition("/")[2] for file in (process / "fd").iterdir()}
+    rows = [line.split() for line in (process / "net/tcp").read_text().splitlines()]
+    listening = {f"127.0.0.1:{int(row[1][-4:], 16)}" for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in files}
+    [inner] = listening - {shop.address}
+    for token, status in [("", 401), (shop.token[:-1], 401), (shop.token[::-1], 401), (shop.token, 200)]:
+        assert ask(inner, "/status", X_Quark_Token=token)[0] == status
 
 
 def test_the_server_of_a_silo_changes_nothing(shop: Shop) -> None:
@@ -398,8 +409,9 @@ def test_the_server_of_a_silo_changes_nothing(shop: Shop) -> None:
 
 def test_without_a_store_the_cluster_is_shown_and_the_reason_is_named(shop: Shop) -> None:
     with child("web", "--listen", "127.0.0.1:0", "--membership", gossip(shop.silo)) as web:
-        address = web.wait_for(r"http://(\S+)\njobs and messages are not shown: --storage URL is missing").group(1)
-        assert [ask(address, path)[0] for path in ("/", "/livez", "/metrics", "/store/jobs")] == [200, 200, 200, 404]
+        address, token = web.wait_for(r"http://(\S+)/#token=(\S+)\njobs and messages are not shown: --storage URL is missing").groups()
+        assert [ask(address, path)[0] for path in ("/", "/livez", "/metrics", "/store/jobs")] == [200, 200, 200, 401]
+        assert ask(address, "/store/jobs", X_Quark_Token=token)[0] == 404
 
 
 def test_wrong_options_are_named(shop: Shop, tmp_path) -> None:
@@ -444,12 +456,14 @@ async def test_in_a_browser_a_failed_order_is_found_understood_and_continued(sho
 
         await tab.value("localStorage.clear()")
         tab = await browser.open(shared)
-        await click(tab, "main button", "Retry")
         for token in ("wrong", shop.token):
             await click(tab, "dialog input")
             await tab.command("Input.insertText", text=token)
             await click(tab, "#confirm")
-            await sees(tab, "is not the token" if token == "wrong" else '"charged tea"')
+            await sees(tab, "is not the token" if token == "wrong" else "no price for tea")
+        await click(tab, "main button", "Retry")
+        await click(tab, "#confirm")
+        await sees(tab, '"charged tea"')
         await tab.until("document.querySelector('main .status').textContent == 'done'")
         assert runs["4711", "reserve"] == 1
 
@@ -461,6 +475,7 @@ async def test_in_a_browser_a_search_drops_spaces_and_the_token_of_a_proxy_is_en
         tab = await browser.open(f"http://{shop.address}/#/jobs?id=nobody")
         await tab.command("Network.enable")
         await tab.command("Network.setExtraHTTPHeaders", headers={"X-Quark-Token": shop.token})
+        await tab.reload()
         await sees(tab, "no such jobs")
         await tab.value("(field => { field.value = ' proxied '; field.form.requestSubmit(); })(document.querySelector('main [name=id]'))")
         await click(tab, "main a", "Order/proxied")
@@ -482,6 +497,7 @@ async def test_in_a_browser_text_stays_text_in_every_view(shop: Shop, tmp_path) 
     job, own = await asyncio.to_thread(fill), urlencode({"type": "Stock", "id": name})
     views = ["/overview", f"/jobs?id={quote(name)}", f"/job?id={quote(job)}", f"/messages?{own}", f"/actor?{own}", f"/collection?{own}&name=prices"]
     async with Browser(tmp_path) as browser:
+        await (await browser.open(shop.link)).until("report")
         for address, view in [*((shop.address, view) for view in views), (shop.silo.http_endpoint, quote(f"Stock/{name}", safe=""))]:
             tab = await browser.open(f"http://{address}/#{view}")
             await sees(tab, r"a \u202e<i>&#?/:b")

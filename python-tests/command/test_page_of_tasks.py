@@ -202,7 +202,7 @@ def test_a_failed_job_has_its_traceback_context_and_the_durations_of_its_steps(o
     assert office.post("retry-job", id=job.id)[0] == 200
     until(lambda: job.status() == "done")
     assert office.get("job", id=job.id)["traceback"] is None
-    assert ask(office.address, "/store/chart?span=week")[0] == 400
+    assert ask(office.address, "/store/chart?span=week", X_Quark_Token=office.token)[0] == 400
 
 
 async def test_a_traceback_is_limited_quotes_no_secret_and_belongs_to_the_last_failure(storage, cluster_name):

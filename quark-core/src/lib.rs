@@ -65,6 +65,8 @@ pub use caller::{Call, CallHandle, Caller, Message, Notification};
 pub use clients::redis::{RedisClient, RedisCommand, RedisConnection, RedisValue};
 pub use clients::{PostgresCredentials, PostgresUrl, RedisCredentials, RedisUrl};
 pub use inspection::ClusterWatch;
+#[doc(hidden)]
+pub use inspection::require_http_token;
 pub use membership::{Membership, MembershipConfig, MembershipEvent, MembershipUrl, Role, View};
 pub use requests::answers_in_parts::PartSender;
 pub use requests::handler::{BoxFuture, Handler};

@@ -78,6 +78,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(actors::custom_store::postgres_schema, module)?)?;
     module.add_function(wrap_pyfunction!(actors::inherited_context::note_stored_key, module)?)?;
     module.add_function(wrap_pyfunction!(actors::actor_host::log_tasks, module)?)?;
+    module.add_function(wrap_pyfunction!(commands::web_command::require_http_token, module)?)?;
     module.add_function(wrap_pyfunction!(silos::store_choice::ask_postgres, module)?)?;
     module.add_function(wrap_pyfunction!(commands::certs::certs, module)?)?;
     module.add_function(wrap_pyfunction!(commands::state_command::storage_text, module)?)?;

@@ -19,8 +19,10 @@ use crate::{Folder, Place, die_with_parent, linux, send_signal};
 /// The time limit for the first answer of a server.
 const START_LIMIT: Duration = Duration::from_secs(30);
 const LOOPBACK: &str = "127.0.0.1";
+/// Quark refuses a store without an append-only file. One that is never synced costs no time.
+const CHEAP_FILE: &str = "appendonly yes\nappendfsync no\n";
 
-/// A Redis server that keeps nothing on disk unless its settings say so. It is killed on drop, and when the thread that
+/// A Redis server that comes back empty after a kill, unless its arguments have `--appendonly`. It is killed on drop, and when the thread that
 /// started it ends.
 #[derive(Debug)]
 pub struct Redis {
@@ -51,7 +53,7 @@ impl Redis {
 
     /// Starts a server on loopback, with these arguments of `redis-server`, and waits until it answers.
     pub fn start(arguments: &[&str]) -> Result<Self> {
-        Self::launch(None, free_port(), "", arguments)
+        Self::launch(None, free_port(), CHEAP_FILE, arguments)
     }
 
     /// Starts a server at the usual port of a namespace.
@@ -61,7 +63,7 @@ impl Redis {
 
     /// Starts a server at this port of a namespace.
     pub fn start_at(place: &Place, port: u16, arguments: &[&str]) -> Result<Self> {
-        Self::launch(Some(place.clone()), port, "", arguments)
+        Self::launch(Some(place.clone()), port, CHEAP_FILE, arguments)
     }
 
     /// Starts a sentinel on loopback with this configuration file.
@@ -83,6 +85,11 @@ impl Redis {
     /// Starts the server after a kill, at the same port and with the same files.
     pub fn start_again(&mut self) -> Result<()> {
         let (program, log) = (Self::program(), self.folder.path().join("log"));
+        if !self.arguments.iter().any(|word| word == "--appendonly") {
+            // Redis 7 has a folder where Redis 6 has a file.
+            let _ = fs::remove_dir_all(self.folder.path().join("appendonlydir"));
+            let _ = fs::remove_file(self.folder.path().join("appendonly.aof"));
+        }
         let mut command =
             self.place.as_ref().map_or_else(|| Command::new(&program), |place| place.command(&program));
         command.arg(&self.config).args(&self.arguments).current_dir(self.folder.path());

@@ -1,12 +1,13 @@
 //! The way of reads and commits to a store: batches, deadlines, expiry, and the decision about a lost answer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use quark_core::hints::{Hint, Hints, Listener};
-use quark_core::host::Spawner;
+use quark_core::host::{Spawner, extended_requests};
 use quark_core::metrics::Durations;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use tokio::runtime::Handle;
@@ -28,7 +29,7 @@ use super::transactions::Transaction;
 use super::{ActorKey, Store, hints, whole_millis};
 
 /// The time limit of a read, and of a commit with its wait and its repetition. Quark's own stores give up earlier, and say
-/// why.
+/// why. It begins again while a large value is on its way through a slow line.
 const DEADLINE: Duration = Duration::from_secs(25);
 /// The time after which the health names a store that has not answered.
 const SLOW: Duration = Duration::from_secs(3);
@@ -272,11 +273,11 @@ impl Shared {
             Err(_) => {
                 self.health
                     .report(&format!("storage: the store has not answered within {} s", SLOW.as_secs()));
-                timeout(DEADLINE - SLOW, work).await
+                unless_stalled(DEADLINE - SLOW, work).await
             }
-            answered => answered,
+            Ok(answered) => Some(answered),
         };
-        let result = result.unwrap_or_else(|_| Err(no_answer().with_delivered(if_late)));
+        let result = result.unwrap_or_else(|| Err(no_answer().with_delivered(if_late)));
         self.durations.record(
             self.system,
             operation,
@@ -319,7 +320,7 @@ impl Shared {
                     if set_overdue(true) {
                         self.start_sender(lane, at_once);
                     }
-                    let results = timeout(DEADLINE - OVERDUE, sent).await.unwrap_or_default();
+                    let results = unless_stalled(DEADLINE - OVERDUE, sent).await.unwrap_or_default();
                     set_overdue(false);
                     results
                 }
@@ -375,6 +376,17 @@ impl Shared {
 
     fn lanes(&self) -> MutexGuard<'_, BTreeMap<u64, Lane>> {
         self.lanes.lock().expect("no panic while locked")
+    }
+}
+
+/// Returns `None` after a whole `limit` in which no request to the store was still being carried beyond its own time limit.
+async fn unless_stalled<F: Future>(limit: Duration, mut work: Pin<&mut F>) -> Option<F::Output> {
+    loop {
+        let before = extended_requests();
+        match timeout(limit, &mut work).await {
+            Err(_) if extended_requests() != before => {}
+            result => return result.ok(),
+        }
     }
 }
 

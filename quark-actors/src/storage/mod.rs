@@ -173,8 +173,8 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
         #[cfg(feature = "sqlite")]
         StorageUrl::Sqlite(path) => Ok(Arc::new(sqlite::SqliteStore::open(path, cluster, &options)?)),
         #[cfg(feature = "redis")]
-        StorageUrl::Redis { server, replicas } => {
-            Ok(Arc::new(redis::RedisStore::new(server, *replicas, cluster, options)?))
+        StorageUrl::Redis { server, replicas, allow_loss } => {
+            Ok(Arc::new(redis::RedisStore::new(server, *replicas, *allow_loss, cluster, options)?))
         }
         StorageUrl::Memory(name) => {
             Ok(Mount::find(name).unwrap_or_else(|| Arc::new(MemoryStore::named(name, cluster, &options))))

@@ -14,10 +14,12 @@ pub enum StorageUrl {
     Sqlite(PathBuf),
     /// `redis://…` in all forms of [`MembershipUrl::Redis`](quark_core::MembershipUrl::Redis).
     Redis {
-        /// The URL without the option `replicas`.
+        /// The URL without the options `replicas` and `allow_loss`.
         server: RedisUrl,
         /// `?replicas=N`: the number of replicas that must confirm a write before it counts as stored. Default 0.
         replicas: u16,
+        /// `?allow_loss=true`: accepts a server that has neither an append-only file nor such replicas.
+        allow_loss: bool,
     },
     /// `memory://name`: the memory of this process, for tests.
     Memory(String),
@@ -65,11 +67,16 @@ impl FromStr for StorageUrl {
             return Ok(Self::Memory(name.to_owned()));
         }
         if text.starts_with("redis") || text.starts_with("valkey") {
-            let (server, replicas) = RedisUrl::split_replicas(text);
+            let (server, [replicas, allow_loss]) = RedisUrl::split_store_options(text);
             let server = RedisUrl::new("storage", &server)?;
-            let number = replicas.map_or(Ok(0), str::parse);
-            let invalid = |_| Error::invalid("storage", server.to_string(), "replicas= must be a number");
-            return Ok(Self::Redis { replicas: number.map_err(invalid)?, server });
+            let invalid = |problem| Error::invalid("storage", server.to_string(), problem);
+            let (replicas, allow_loss) =
+                (replicas.map_or(Ok(0), str::parse), allow_loss.map_or(Ok(false), str::parse));
+            return Ok(Self::Redis {
+                replicas: replicas.map_err(|_| invalid("replicas= must be a number"))?,
+                allow_loss: allow_loss.map_err(|_| invalid("allow_loss= must be true or false"))?,
+                server,
+            });
         }
         if PostgresUrl::is_meant(text) {
             return PostgresUrl::new("storage", text).map(Self::Postgres);
@@ -101,11 +108,14 @@ impl fmt::Display for StorageUrl {
             Self::Sqlite(path) => write!(f, "sqlite:{}", path.display()),
             Self::Memory(name) => write!(f, "memory://{name}"),
             Self::Postgres(url) => url.fmt(f),
-            Self::Redis { server, replicas: 0 } => server.fmt(f),
-            Self::Redis { server, replicas } => {
-                let server = server.to_string();
-                let separator = if server.contains('?') { '&' } else { '?' };
-                write!(f, "{server}{separator}replicas={replicas}")
+            Self::Redis { server, replicas, allow_loss } => {
+                let mut url = server.to_string();
+                let replicas = (*replicas > 0).then(|| format!("replicas={replicas}"));
+                for option in replicas.as_deref().into_iter().chain(allow_loss.then_some("allow_loss=true")) {
+                    url.push(if url.contains('?') { '&' } else { '?' });
+                    url += option;
+                }
+                f.write_str(&url)
             }
         }
     }

@@ -4,10 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::ops::Range;
 
 use futures_util::future::join_all;
-use quark_actors::storage::commit::{Commit, Outcome};
+use quark_actors::storage::commit::{Commit, Outcome, RowChange};
+use quark_actors::storage::jobs::JobChange;
 use quark_actors::storage::{ActorKey, Store, Tag};
 use quark_actors::{Delivered, Result};
 
+use crate::jobs::{job_of, new_job};
 use crate::messages::{calls, change, poll, received, remove, send};
 use crate::servers::{Nodes, Server};
 use crate::support::eventually;
@@ -134,6 +136,17 @@ async fn a_silent_or_full_target_fails_no_commit_and_holds_up_no_other_and_a_pol
     eventually("the store is back", || async { other.id().await.ok() }).await;
     ann.recovers(&*other, &nodes.0[0]).await;
     assert_eq!(bob.has(&*other, &ann).await, (0..1_520).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn the_child_of_a_running_job_reaches_a_full_shard() {
+    let nodes = Nodes::start().await;
+    let (ann, bob, sender) = (on(&nodes, 0).await, on(&nodes, 1).await, store(&nodes.url()));
+    sender.id().await.unwrap();
+    nodes.0[1].tell("CONFIG SET maxmemory 1").await;
+    let child = RowChange::Job(job_of(&bob.actor), JobChange::Start(new_job(1_000)).into());
+    change(&*sender, &ann.actor, vec![child]).await.unwrap();
+    eventually("the outbox is empty", || async { (ann.unsent(&nodes.0[0]).await == 0).then_some(()) }).await;
 }
 
 #[tokio::test]

@@ -7,6 +7,8 @@ pub(crate) mod credentials;
 mod option_files;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+#[cfg_attr(not(any(feature = "redis", feature = "postgres")), expect(dead_code))]
+pub(crate) mod progress;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
 #[cfg(any(feature = "redis", feature = "postgres"))]

@@ -18,6 +18,7 @@ mod runtime;
 mod runtime_driver;
 mod spawner;
 
+pub use crate::clients::progress::extended_requests;
 pub use crate::process::signal_masks::SignalMask;
 #[doc(hidden)]
 pub use crate::process::stop_signals::{SignalWait, StopSignals};

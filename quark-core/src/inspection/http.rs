@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +40,14 @@ const PAGE: &str = include_str!("page.html");
 const PAGE_CSP: &str = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
     form-action 'none'; frame-ancestors 'none'";
 const NOT_FOUND_BODY: &str = "Quark serves /livez, /readyz, /metrics, /status and /\n";
+
+static TOKEN: OnceLock<String> = OnceLock::new();
+
+/// Has the servers of this process show their status and their page only to requests with this `X-Quark-Token`. Not a stable
+/// interface.
+pub fn require_http_token(token: String) {
+    let _ = TOKEN.set(token);
+}
 
 /// A listening HTTP server.
 pub(crate) struct HttpServer {
@@ -128,6 +136,7 @@ async fn answer(
             let metrics = metrics::to_text(&collect_metrics(router));
             response(StatusCode::OK, metrics::CONTENT_TYPE, metrics)
         }
+        "/status" | "/" if lacks_token(request) => text(StatusCode::UNAUTHORIZED, "this needs a token\n"),
         path @ ("/status" | "/") => match denial_reason(router, from, request) {
             Some(reason) => text(StatusCode::FORBIDDEN, reason),
             None if path == "/" => response(StatusCode::OK, "text/html; charset=utf-8", PAGE),
@@ -169,6 +178,15 @@ pub(crate) fn not_ready_reason(router: &Router) -> Option<String> {
         _ if own.is_none() && !router.engine().local().is_client() => Some("joining".to_owned()),
         _ => None,
     }
+}
+
+/// Compares all bytes, so that its time does not tell how many are right.
+fn lacks_token(request: &Request<Incoming>) -> bool {
+    let given = request.headers().get("x-quark-token").map_or(&[][..], |given| given.as_bytes());
+    TOKEN.get().is_some_and(|token| {
+        let difference = token.bytes().zip(given).fold(0, |all, (one, other)| all | (one ^ other));
+        given.len() != token.len() || difference != 0
+    })
 }
 
 /// Returns true if the caller is on this machine, and is no proxy that says so.

@@ -23,5 +23,6 @@ mod workers;
 
 pub(crate) use self::address_check::AddressCheck;
 pub use self::cluster_watch::ClusterWatch;
+pub use self::http::require_http_token;
 pub(crate) use self::http::{HttpServer, not_ready_reason};
 pub(crate) use self::request_handler::{Inspector, TYPE};

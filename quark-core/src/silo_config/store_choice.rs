@@ -78,7 +78,8 @@ fn choose(
     let membership = candidates(|source| &source.membership, "QUARK_MEMBERSHIP")?.into_iter().next();
     let of_store = || {
         let url = storage.as_ref().map(|url| url.value.as_str()).filter(|url| is_server(url))?;
-        let value = if PostgresUrl::is_meant(url) { url.to_owned() } else { RedisUrl::split_replicas(url).0 };
+        let value =
+            if PostgresUrl::is_meant(url) { url.to_owned() } else { RedisUrl::split_store_options(url).0 };
         Some(Chosen { value, source: "the store".to_owned() })
     };
     Ok(StoreChoice { membership: membership.or_else(of_store), storage, cluster })
@@ -150,7 +151,8 @@ impl Place {
         } else if PostgresUrl::is_meant(url) {
             PostgresUrl::new("storage", url).map_or(Self::Unreadable, Self::Postgres)
         } else {
-            RedisUrl::new("storage", &RedisUrl::split_replicas(url).0).map_or(Self::Unreadable, Self::Redis)
+            RedisUrl::new("storage", &RedisUrl::split_store_options(url).0)
+                .map_or(Self::Unreadable, Self::Redis)
         }
     }
 }

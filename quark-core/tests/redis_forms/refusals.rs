@@ -52,10 +52,14 @@ async fn a_silo_that_gets_only_one_connection_starts_without_a_subscription() {
 }
 
 #[tokio::test]
-async fn row_15_a_start_says_that_the_memory_is_full() {
+async fn silos_join_and_leave_a_redis_whose_memory_is_full() {
     let server = Server::start(&["--maxmemory", "1"]).await;
-    let error = refused(at("", &server)).await;
-    assert!(error.message().contains("OOM") && error.message().contains("maxmemory"), "{error}");
+    let mut cluster = at("", &server);
+    let (a, b) = (cluster.member("a").await, cluster.member("b").await);
+    sees(&a, &["a", "b"]).await;
+    healthy(&b).await;
+    drop(b);
+    sees(&a, &["a"]).await;
 }
 
 #[tokio::test]
@@ -119,8 +123,8 @@ async fn row_15_the_health_reports_a_wrong_password_until_it_is_right_again() {
 
 #[tokio::test]
 async fn row_15_the_health_reports_a_missing_right_until_it_is_given_back() {
-    let take = ["ACL SETUSER quark -zadd"];
-    refused_for_a_while(&take, "no permissions to run the 'zadd' command", &["ACL SETUSER quark +zadd"])
+    let take = ["ACL SETUSER quark -eval"];
+    refused_for_a_while(&take, "no permissions to run the 'eval' command", &["ACL SETUSER quark +eval"])
         .await;
 }
 
@@ -128,12 +132,6 @@ async fn row_15_the_health_reports_a_missing_right_until_it_is_given_back() {
 async fn row_15_the_health_reports_too_many_clients_until_there_is_room_again() {
     let take = ["CONFIG SET maxclients 1", HANG_UP[0], HANG_UP[1]];
     refused_for_a_while(&take, "max number of clients reached", &["CONFIG SET maxclients 1000"]).await;
-}
-
-#[tokio::test]
-async fn row_15_the_health_reports_a_full_memory_until_there_is_room_again() {
-    let take = ["CONFIG SET maxmemory 1"];
-    refused_for_a_while(&take, "OOM", &["CONFIG SET maxmemory 0"]).await;
 }
 
 /// Starts a client that may not subscribe to the membership channel, and whose periodic read is not due during a test.

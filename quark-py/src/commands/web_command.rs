@@ -192,3 +192,9 @@ impl Catalog {
         })
     }
 }
+
+/// Has the HTTP servers of this process show their status and their page only to requests with this token.
+#[pyfunction]
+pub(crate) fn require_http_token(token: String) {
+    quark_core::require_http_token(token);
+}

@@ -282,10 +282,8 @@ impl Courier<'_> {
             let is_stored = Box::pin(self.record(&delivery, ending)).await?;
             delivery.report(if is_stored { Event::Recorded } else { Event::Superseded });
             // A run may end before its attendant has looked at its claim.
-            if let Some(claimed) = message.job().filter(|_| !is_stored)
-                && let Ok(Some(now)) = Box::pin(reads::load(self.link, claimed.id())).await
-            {
-                Box::pin(Strangers::check(self.caller, claimed, &now)).await;
+            if let Some(claimed) = message.job().filter(|_| !is_stored) {
+                Box::pin(self.report_refused_ending(&delivery, claimed)).await;
             }
         }
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or(Ending::Superseded);
@@ -304,6 +302,25 @@ impl Courier<'_> {
             host::report_recovery(self.caller, &work);
         }
         Ok(ending)
+    }
+
+    /// Says what has become of a job whose ending the store has refused.
+    async fn report_refused_ending(&self, delivery: &Delivery, claimed: &StoredJob) {
+        // Of other jobs, the store forgets also those that have ended.
+        let is_kept = (claimed.body().is_tracked || delivery.read(|run| run.history().has_steps))
+            && !self.context.operations().keep_jobs.is_zero();
+        match reads::load(self.link, claimed.id()).await {
+            Ok(Some(now)) => {
+                TaskLog::of(delivery).filter(|_| delivery.has_lost_claim()).inspect(TaskLog::taken_over);
+                Strangers::check(self.caller, claimed, &now).await;
+            }
+            Ok(None) if is_kept => {
+                let (name, id) = (self.context.name(), claimed.id());
+                tracing::error!(target: quark_core::HANDLER, job_id = %id,
+                    "{name} is lost, and no worker will go on with it ({id}): the store no longer has this job, as after a failover or a restore");
+            }
+            Ok(None) | Err(_) => {}
+        }
     }
 
     /// Sends an ending until the store decides about it. The next owner waits for that of a job, but calls wait for that of a message.

@@ -109,7 +109,7 @@ impl<'a> TaskLog<'a> {
             StopReason::StepTimeout => "timed out".to_owned(),
             StopReason::Cancelled => "was cancelled".to_owned(),
             StopReason::LostRace => "lost its race".to_owned(),
-            StopReason::LostClaim => "was taken over by another worker".to_owned(),
+            StopReason::LostClaim => "was taken from this worker".to_owned(),
             StopReason::EndOfDrain => "outlasted the drain time".to_owned(),
             StopReason::Left => "was suspended".to_owned(),
         };
@@ -156,6 +156,8 @@ impl<'a> TaskLog<'a> {
             (Ending::Held(_), _) => {
                 self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())));
             }
+            // Only the store can tell whether the job goes on.
+            (Ending::Released, _) if self.run.has_lost_claim() => {}
             (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
                 self.warn("could not begin here, and is left to the next free worker");
             }
@@ -178,6 +180,11 @@ impl<'a> TaskLog<'a> {
             (Ending::Released, _) => self.warn("was interrupted, and starts over on the next worker"),
             (Ending::GivenUp(_) | Ending::Superseded, _) => {}
         }
+    }
+
+    /// Takes a run that has lost its claim, once it is known that the store still has the job.
+    pub(crate) fn taken_over(&self) {
+        self.warn("was taken over by another worker");
     }
 
     /// Takes the end of a job without success once that is stored, because another run ends the job otherwise.

@@ -97,6 +97,7 @@ pub(crate) struct Delivery {
     /// That was known when the last turn ended, which has stored it.
     has_result_in_turn: AtomicBool,
     has_started_itself: AtomicBool,
+    has_lost_claim: AtomicBool,
     stop_flag: StopFlag,
     /// Its host can make it end. A thread can only be told.
     can_be_interrupted: AtomicBool,
@@ -137,6 +138,7 @@ impl Delivery {
             overdue: OnceLock::new(),
             has_result_in_turn: AtomicBool::new(false),
             has_started_itself: AtomicBool::new(false),
+            has_lost_claim: AtomicBool::new(false),
             stop_flag,
             can_be_interrupted,
             interrupt,
@@ -996,9 +998,15 @@ impl Delivery {
         }
     }
 
+    /// Returns true if the run was stopped because its claim is gone.
+    pub(crate) fn has_lost_claim(&self) -> bool {
+        self.has_lost_claim.load(Ordering::Relaxed)
+    }
+
     /// Cancels a job whose claim is gone, unless its own last turn may be the reason.
     pub(crate) fn cancel_unclaimed(&self) {
         if !self.read(Run::is_finishing) {
+            self.has_lost_claim.store(true, Ordering::Relaxed);
             self.cancel(StopReason::LostClaim);
         }
     }

@@ -846,6 +846,18 @@ BEGIN
     RETURN verdicts;
 END $$;
 
+-- Has the commit of this transaction wait for the disk and for synchronous standbys, whatever the server's default is. Each transaction
+-- of Quark's own that confirms something calls it. That of an application keeps its setting.
+CREATE OR REPLACE FUNCTION quark.commit_durably() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE ignored text;
+BEGIN
+    IF current_setting('synchronous_commit') IN ('off', 'local') THEN
+        ignored := set_config('synchronous_commit', 'on', true);
+    END IF;
+    -- If somebody cancels the wait for a standby, the server reports success, and says so only in a warning.
+    ignored := set_config('client_min_messages', 'warning', true);
+END $$;
+
 -- Runs in each commit, because behind a pooler the server can change while the connection stays.
 CREATE OR REPLACE FUNCTION quark.prepare_transaction() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -855,11 +867,7 @@ BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         RAISE 'the default isolation level has changed since this connection was opened';
     END IF;
-    IF current_setting('synchronous_commit') IN ('off', 'local') THEN
-        ignored := set_config('synchronous_commit', 'on', true);
-    END IF;
-    -- If somebody cancels the wait for a standby, the server reports success, and says so only in a warning.
-    ignored := set_config('client_min_messages', 'warning', true);
+    ignored := quark.commit_durably();
     PERFORM FROM quark.format WHERE part = 'numbers' AND id = server;
     IF NOT FOUND THEN
         PERFORM quark.begin_numbers(server);
@@ -1812,6 +1820,7 @@ BEGIN
     END IF;
 
     ignored := quark.check_numbers();
+    IF direct_at IS NOT NULL THEN ignored := quark.commit_durably(); END IF;
     -- An insert that allows for conflicts costs a sixth more, and only a repetition has any. A short list is not worth a subtransaction.
     IF cardinality(starts) >= 1000 THEN
         BEGIN
@@ -2090,6 +2099,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.remove_signals(cl text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    PERFORM quark.commit_durably();
     DELETE FROM quark.message WHERE queue = quark.intake(cl || ' signals') AND place = ANY (places);
     RETURN FOUND;
 END $$;
@@ -2146,7 +2156,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 AS $$
 DECLARE intake int8 := quark.intake(cl); its_type bytea := ''; taken tid[] := '{}'; room int8; one record; queues quark.queue_change[];
 BEGIN
-    PERFORM pg_advisory_xact_lock(quark.intake(cl));
+    PERFORM pg_advisory_xact_lock(quark.intake(cl)), quark.commit_durably();
     LOOP
         SELECT sender INTO its_type FROM quark.message WHERE queue = intake AND queue < 0 AND sender > its_type ORDER BY sender LIMIT 1;
         EXIT WHEN its_type IS NULL;
@@ -2330,8 +2340,8 @@ RETURNS text LANGUAGE sql STRICT AS $$
         ' WHERE type = %L AND data IS NOT NULL', name, CASE WHEN as_json THEN '->' ELSE '->>' END, field, type)
 $$;
 
--- A database may close new functions to PUBLIC. This one checks its caller itself.
-GRANT EXECUTE ON FUNCTION quark.start_prepared TO PUBLIC;
+-- A database may close new functions to PUBLIC. The first checks its caller itself, and the second only changes a setting.
+GRANT EXECUTE ON FUNCTION quark.start_prepared, quark.commit_durably TO PUBLIC;
 
 ---------------------------------------------------------------- Privileges
 

@@ -16,6 +16,8 @@ use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 /// How far the clock of another machine may be ahead.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
 const EMPTIED: &str = "has lost its data, and with it the states of actors; does it write them to a disk?";
+const WITHOUT_FILE: &str = "so a crash of it would lose confirmed jobs and states; run `CONFIG SET appendonly yes`, \
+    and keep that in its configuration. Where that is not offered, add replicas=1 to the URL, or allow_loss=true to accept the loss";
 
 /// What all connections of a store know about it.
 pub(super) struct Checks {
@@ -23,6 +25,8 @@ pub(super) struct Checks {
     url: String,
     key: String,
     conversion_key: String,
+    /// The URL neither asks for replicas nor accepts a loss.
+    needs_file: bool,
     known_id: KnownId,
     /// The time since which the id is known.
     known_since: OnceLock<SystemTime>,
@@ -44,13 +48,14 @@ pub(super) struct Header {
 }
 
 impl Checks {
-    pub(super) fn new(url: String, cluster: &str) -> Self {
+    pub(super) fn new(url: String, cluster: &str, needs_file: bool) -> Self {
         let (known_id, known_since, is_prepared, emptied, is_admitted, is_converter) = Default::default();
         let (key, conversion_key) = (store_key(cluster), conversion_key(cluster));
         Self {
             url,
             key,
             conversion_key,
+            needs_file,
             known_id,
             known_since,
             is_prepared,
@@ -62,7 +67,7 @@ impl Checks {
 
     /// Checks the settings of the servers, and the format and id of the store.
     pub(super) async fn check(&self, connection: &RedisConnection) -> Result<()> {
-        self.check_policy(connection).await?;
+        self.check_settings(connection).await?;
         match self.check_id(connection, self.is_prepared()).await {
             // The other shards serve on while the one with the id is away.
             Err(error) if connection.is_cluster() && self.known_id.get().is_some() && is_outage(&error) => {
@@ -117,14 +122,20 @@ impl Checks {
         emptied.filter(|at| at.elapsed() < REPORTED_FOR).map(|_| self.problem(EMPTIED).message().to_owned())
     }
 
-    /// Refuses a Redis that evicts states when its memory is full.
-    async fn check_policy(&self, connection: &RedisConnection) -> Result<()> {
-        let info = RedisCommand::new("INFO").arg("memory");
+    /// Refuses a Redis that evicts states when its memory is full, or loses them in a crash. Managed servers forbid `CONFIG`, and
+    /// Redis 6 takes only one section of `INFO`.
+    async fn check_settings(&self, connection: &RedisConnection) -> Result<()> {
+        let info = RedisCommand::new("INFO");
         for info in connection.run_on_all_servers(info).await.map_err(|error| self.named(&error))? {
             let RedisValue::Bytes(info) = info else { return Err(self.answers().unexpected()) };
             let info = String::from_utf8_lossy(&info);
-            let policy = info.lines().find_map(|line| line.strip_prefix("maxmemory_policy:"));
-            let policy = policy.unwrap_or_default().trim();
+            let field = |name| info.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+            match field("aof_enabled:") {
+                found if found == Some("1") || !self.needs_file => {}
+                Some(_) => return Err(self.problem(&format!("has `appendonly no`, {WITHOUT_FILE}"))),
+                None => return Err(self.problem(&format!("reports no append-only file, {WITHOUT_FILE}"))),
+            }
+            let policy = field("maxmemory_policy:").unwrap_or_default();
             if policy.starts_with("allkeys-") {
                 return Err(self.problem(&format!(
                     "has the maxmemory-policy {policy}, which deletes states when the memory is full; set it to noeviction"

@@ -1,7 +1,9 @@
 //! Commits as Lua scripts, and their results. All keys of an actor are in one slot of a Redis Cluster.
 //!
-//! A deletion begins with `DEL`, so that a full Redis accepts it, and a new state with `HSET`, so that it does not.
+//! A deletion begins with `DEL`, so that a full Redis accepts it, and a new state with `HSET`, so that it does not. What
+//! [works off the backlog](works_off_backlog) begins with a deletion too.
 
+use std::collections::HashSet;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -14,6 +16,7 @@ use crate::storage::commit::{
     Commit, Condition, Head, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME, expired,
 };
 use crate::storage::items::ItemWrite;
+use crate::storage::jobs::{JobChange, JobCondition};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, ReminderChange, to_millis};
 
@@ -59,6 +62,9 @@ pub(super) fn in_full(setup: Setup<'_>, commit: &Commit, expires: SystemTime) ->
     for condition in &commit.conditions {
         steps.condition(condition);
     }
+    if works_off_backlog(commit) {
+        steps.script.step(Part::PassLimit, "pass_limit", []);
+    }
     if let Some(change) = change {
         steps.record(change);
     }
@@ -73,6 +79,25 @@ pub(super) fn in_full(setup: Setup<'_>, commit: &Commit, expires: SystemTime) ->
         steps.script.step(Part::Confirm, "confirm", [mail]);
     }
     steps.script.command()
+}
+
+/// Returns true if a commit brings a job or a message that is stored already nearer to its end. Only that frees a full Redis.
+fn works_off_backlog(commit: &Commit) -> bool {
+    let is_start = |change: &JobChange| match change {
+        JobChange::Replace(arguments) => !arguments.is_empty(),
+        change => matches!(change, JobChange::Start(_)),
+    };
+    let jobs = commit.rows.iter().filter_map(RowChange::as_job);
+    let started: HashSet<_> = jobs.filter(|(_, change)| is_start(change)).map(|(id, _)| id).collect();
+    let advances = |row: &RowChange| match row {
+        RowChange::Job(id, _) => !started.contains(id),
+        RowChange::Update { .. } | RowChange::Remove { .. } | RowChange::Clear { .. } => true,
+        RowChange::Append { .. } | RowChange::Reminder(_) | RowChange::Key(_) | RowChange::Items(_) => false,
+    };
+    let is_claim = |condition: &Condition| {
+        matches!(condition, Condition::Message { .. } | Condition::Job(JobCondition::Version(..)))
+    };
+    commit.rows.iter().any(advances) || started.is_empty() && commit.conditions.iter().any(is_claim)
 }
 
 /// Adds the steps of a commit to its script.

@@ -76,6 +76,11 @@ impl JobStep {
         [IN_OUTBOX, &self.encode_to_vec()].concat().into()
     }
 
+    /// Returns false for a message.
+    pub(super) fn is_parcel(parcel: &Bytes) -> bool {
+        parcel.starts_with(IN_OUTBOX)
+    }
+
     /// Returns `None` for a message, and for what is unreadable.
     pub(super) fn of_parcel(parcel: &Bytes) -> Option<Self> {
         Self::decode(parcel.slice_ref(parcel.strip_prefix(IN_OUTBOX)?)).ok()

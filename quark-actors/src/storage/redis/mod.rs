@@ -85,8 +85,14 @@ struct Inner {
 }
 
 impl RedisStore {
-    pub(super) fn new(url: &RedisUrl, replicas: u16, cluster: &str, options: StoreOptions) -> Result<Self> {
-        let checks = Arc::new(Checks::new(url.to_string(), cluster));
+    pub(super) fn new(
+        url: &RedisUrl,
+        replicas: u16,
+        allow_loss: bool,
+        cluster: &str,
+        options: StoreOptions,
+    ) -> Result<Self> {
+        let checks = Arc::new(Checks::new(url.to_string(), cluster, replicas == 0 && !allow_loss));
         let client = || RedisClient::new("storage", url.clone(), options.redis_credentials.clone());
         let connection = || client().map(|client| Arc::new(LazyConnection::new(client, checks.clone())));
         let reads = connection()?;

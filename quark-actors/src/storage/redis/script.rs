@@ -54,6 +54,7 @@ parts! {
     JobOrder: "job_order" needs JobEntry;
     Post: "post";
     Confirm: "confirm";
+    PassLimit: "pass_limit";
     Before: "before";
     Read: "read";
     // A script ends with one of these.

@@ -1,5 +1,8 @@
 //! The SQLite file: opening it, its settings, and its errors.
 
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -303,6 +306,10 @@ impl DatabaseFile {
     fn try_open(&self, access: Access) -> Result<Option<OpenFile>, OpenError> {
         let is_first = self.known_id.get().is_none();
         let may_create = is_first && access == Access::Write;
+        if may_create {
+            // SQLite says why it cannot have a file there.
+            let _ = create_private(&self.path);
+        }
         let mut connection = connect(&self.path, may_create)?;
         match count_tables(&connection)? {
             (1.., 0) => {
@@ -353,6 +360,19 @@ impl DatabaseFile {
             format!("{part} was moved or deleted while it was in use; bring it back, or restart all silos");
         unavailable(&self.url, &problem)
     }
+}
+
+/// Creates an empty file that only its owner may read, unless there is one. SQLite gives its other files the same mode.
+///
+/// The file is closed before it gets its name, because closing it would remove the locks that another thread has taken meanwhile.
+fn create_private(path: &Path) -> io::Result<()> {
+    if path.exists() {
+        return Ok(());
+    }
+    let path = fs::read_link(path).map_or_else(|_| path.to_owned(), |target| path.with_file_name(target));
+    let draft = path.with_file_name(format!(".quark-{:016x}", fastrand::u64(..)));
+    drop(File::options().write(true).create_new(true).mode(0o600).open(&draft)?);
+    fs::hard_link(&draft, path).and(fs::remove_file(&draft))
 }
 
 fn use_log(connection: &Connection) -> Result<(), OpenError> {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -67,9 +68,14 @@ impl ProcessLock {
         let owner = (std::process::id(), PathBuf::from(path));
         let mut locked = LOCKED.lock().expect("no panic while locked");
         if !locked.contains_key(&owner) {
+            let mode = self.database.metadata().map_err(TryLockError::Error)?.mode() & 0o666;
             // The file of another user can be locked without the right to write it.
-            let file =
-                File::options().append(true).create(true).open(&owner.1).or_else(|_| File::open(&owner.1));
+            let file = File::options()
+                .append(true)
+                .create(true)
+                .mode(mode)
+                .open(&owner.1)
+                .or_else(|_| File::open(&owner.1));
             let file = file.map_err(TryLockError::Error)?;
             file.try_lock()?;
             locked.insert(owner.clone(), Arc::new(file));

@@ -12,6 +12,8 @@ fn all_forms_are_parsed_and_formatted() {
         "rediss+sentinel://a:1,b:2/service/0?ca=/x/ca.pem&replicas=1",
         "redis+cluster://a:1,b:2",
         "valkey://localhost?replicas=1",
+        "redis://localhost?allow_loss=true",
+        "rediss://localhost?ca=x&replicas=1&allow_loss=true",
     ] {
         assert_eq!(text.parse::<StorageUrl>().unwrap().to_string(), text);
     }
@@ -35,6 +37,7 @@ fn errors_name_the_argument_and_the_way_out() {
         ("redis://", "the host must"),
         ("redis:", "redis://host:port"),
         ("redis://h?replicas=many", "must be a number"),
+        ("redis://h?allow_loss=maybe", "allow_loss= must be true or false"),
         ("redis://h?replica=1", "unknown option"),
     ] {
         let error = text.parse::<StorageUrl>().unwrap_err();

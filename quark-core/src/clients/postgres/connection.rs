@@ -4,7 +4,7 @@
 //!    in the middle of a statement that was sent behind another.
 //! 2. Statements have no names, and leave nothing in the session, so that a pooler may give each to another server process.
 //!    Only a connection without a pooler listens.
-//! 3. A statement without an answer in time ends the connection. It is also cancelled, because a server process that waits for a
+//! 3. A statement whose connection is silent for too long ends it. It is also cancelled, because a server process that waits for a
 //!    lock does not notice that end. A durable write is not: it may wait for a standby, and others would then see it too early.
 
 use std::future::poll_fn;
@@ -24,6 +24,7 @@ use super::dialer::leads_to;
 use super::error::{Cause, PostgresError};
 use super::parameter::Parameter;
 use super::statement::Statement;
+use crate::clients::progress::Progress;
 
 /// The time limit of a request to cancel.
 const CANCEL_LIMIT: Duration = Duration::from_secs(3);
@@ -56,6 +57,7 @@ pub(super) struct Connection {
 struct Shared {
     client: Client,
     driver: AbortHandle,
+    progress: Progress,
     /// Why the connection has ended.
     end: Arc<OnceLock<PostgresError>>,
     canceller: OnceLock<Canceller>,
@@ -65,7 +67,11 @@ struct Shared {
 }
 
 impl Connection {
-    pub(super) fn new<S, T>(client: Client, mut socket: tokio_postgres::Connection<S, T>) -> Self
+    pub(super) fn new<S, T>(
+        client: Client,
+        mut socket: tokio_postgres::Connection<S, T>,
+        progress: Progress,
+    ) -> Self
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -91,6 +97,7 @@ impl Connection {
         let shared = Arc::new(Shared {
             client,
             driver: driver.abort_handle(),
+            progress,
             end,
             canceller: OnceLock::new(),
             server_process: OnceLock::new(),
@@ -118,7 +125,7 @@ impl Connection {
         self.shared.end.get().is_none() && !self.shared.client.is_closed()
     }
 
-    /// Runs a `SELECT` as a transaction. The time limit begins when it is sent.
+    /// Runs a `SELECT` as a transaction. The time limit begins when it is sent, and again whenever data move.
     pub(super) async fn query(
         &self,
         access: Access,
@@ -182,9 +189,9 @@ impl Connection {
         }
         let running = tokio::spawn(async move {
             let _turn = turn;
-            match timeout(limit, answer).await {
-                Ok(answer) => answer.map_err(|error| shared.fail(error)),
-                Err(_) => Err(shared.give_up(access, limit)),
+            match shared.progress.unless_silent(limit, answer).await {
+                Some(answer) => answer.map_err(|error| shared.fail(error)),
+                None => Err(shared.give_up(access, limit)),
             }
         });
         let cut_off = |_| Err(PostgresError::new(Cause::Outage, "the statement was cut off").in_doubt(true));

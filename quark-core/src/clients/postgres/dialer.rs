@@ -27,6 +27,7 @@ use self::login::{Failure, Login, Methods};
 use super::connection::Connection;
 use super::error::{Cause, PostgresError};
 use crate::clients::postgres::tls::PostgresTls;
+use crate::clients::progress::limit_unsent;
 use crate::clients::url::postgres::Server;
 use crate::clients::{PostgresCredentials, PostgresUrl};
 use crate::process::sigpipe::NoSigpipe;
@@ -136,6 +137,7 @@ impl Dialer {
     async fn over_tcp(&self, server: &Server, login: &Login, wants_tls: bool) -> Result<Connection, Failure> {
         let socket = TcpStream::connect(address_of(server)).await.map_err(unreachable)?;
         socket.set_nodelay(true).map_err(unreachable)?;
+        limit_unsent(&socket).map_err(unreachable)?;
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
         SockRef::from(&socket).set_tcp_keepalive(&keepalive).map_err(unreachable)?;
         let mut socket = NoSigpipe(socket);

@@ -32,8 +32,8 @@ use crate::clients::url::redis::{Login, RedisForm};
 use crate::clients::{RedisCredentials, RedisUrl};
 use crate::types::error::{Error, Result};
 
-/// Timeout for connecting and for each command. The default of the crate `redis`, 500 ms, would mistake short delays
-/// for an outage.
+/// Timeout for connecting, and for a command whose connection carries nothing. The default of the crate `redis`, 500 ms,
+/// would mistake short delays for an outage.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for one of several sentinels or nodes, after which that server is skipped.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);

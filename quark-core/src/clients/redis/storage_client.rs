@@ -71,7 +71,7 @@ impl RedisConnection {
     /// reaches the node that holds its key: its first argument, or the first key of a script.
     ///
     /// # Errors
-    /// `STORAGE_UNAVAILABLE` if Redis refuses a command or does not answer within 3 s. After a refusal, `delivered` is
+    /// `STORAGE_UNAVAILABLE` if Redis refuses a command or is silent for 3 s. After a refusal, `delivered` is
     /// `no`, although the other commands may have run, and the error is retryable if a new connection may lead to a
     /// server that accepts the command. Without an answer, `delivered` is `unknown`.
     pub async fn run(&self, commands: impl IntoIterator<Item = RedisCommand>) -> Result<Vec<RedisValue>> {

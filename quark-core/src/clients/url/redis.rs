@@ -98,16 +98,17 @@ impl RedisUrl {
         parsed.map_err(|problem| Error::invalid(argument, scheme_only(text), &problem))
     }
 
-    /// Separates the option `replicas`, which is for a store, from the others, which are for the connection.
+    /// Separates the values of `replicas` and `allow_loss`, which are for a store, from the options of the connection.
     #[doc(hidden)]
     #[must_use]
-    pub fn split_replicas(text: &str) -> (String, Option<&str>) {
-        let Some((server, query)) = text.split_once('?') else { return (text.to_owned(), None) };
+    pub fn split_store_options(text: &str) -> (String, [Option<&str>; 2]) {
+        const OF_STORE: [&str; 2] = ["replicas=", "allow_loss="];
+        let Some((server, query)) = text.split_once('?') else { return (text.to_owned(), [None; 2]) };
         let (ours, others): (Vec<_>, Vec<_>) =
-            query.split('&').partition(|option| option.starts_with("replicas="));
+            query.split('&').partition(|option| OF_STORE.iter().any(|name| option.starts_with(name)));
         let server =
             if others.is_empty() { server.to_owned() } else { format!("{server}?{}", others.join("&")) };
-        (server, ours.first().and_then(|option| option.strip_prefix("replicas=")))
+        (server, OF_STORE.map(|name| ours.iter().find_map(|option| option.strip_prefix(name))))
     }
 
     /// Returns true if both name the same servers and the same database.
@@ -293,7 +294,7 @@ impl QueryOptions {
                 Err("has an unknown option; an & in a password must be written as %26".to_owned())
             }
             Some((name, _)) => Err(format!(
-                "unknown option {}; there are ca=, cert= and key= with TLS, sentinel_user= and sentinel_password= with sentinels",
+                "unknown option {}; there are ca=, cert= and key= with TLS, sentinel_user= and sentinel_password= with sentinels, and replicas= and allow_loss= for a store",
                 shortened(name)
             )),
         }

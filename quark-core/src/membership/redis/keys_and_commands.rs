@@ -8,11 +8,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::redis::aio::{PubSubSink, PubSubStream};
+use ::redis::aio::{ConnectionLike as _, PubSubSink, PubSubStream};
 use ::redis::{Pipeline, Value};
 use futures_util::StreamExt as _;
 
-use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, VOTE, WRITE_ROW};
+use super::lua_scripts::{
+    ADD_MEMBERS, BEGIN_VERSION, CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, RAISE_VERSION, VOTE, WRITE_ROW,
+};
 use crate::clients::redis::connection::{CommandConnection, Connector, RESPONSE_TIMEOUT, ScanCursor};
 use crate::clients::redis::store_error::{PERMISSION_ADVICE, StoreError as RedisStoreError};
 use crate::clients::redis::strict_answers::{Flag, List, unexpected};
@@ -197,7 +199,7 @@ impl RedisMembershipStore {
     async fn raise_version(&self, ids: &[SiloId]) -> StoreResult<()> {
         let (step, key) = (change_log::version_step(), self.backend.changes_key());
         let mut raise = ::redis::pipe();
-        raise.cmd("INCRBY").arg(self.backend.version_key()).arg(step);
+        eval(&mut raise, RAISE_VERSION, &self.backend.version_key()).arg(step);
         let (version,): (i64,) = self.run(raise).await?;
         let mut pipe = ::redis::pipe();
         pipe.cmd("ZADD").arg(&key);
@@ -295,9 +297,9 @@ impl MembershipStore for RedisMembershipStore {
         let mut pipe = ::redis::pipe();
         eval(&mut pipe, WRITE_ROW, &backend.row_key(&info.silo_id)).arg(info.to_json()).arg(info.incarnation);
         pipe.arg(info.endpoint.host()).arg(info.endpoint.port()).arg(millis(ttl));
-        pipe.cmd("ZADD").arg(backend.index_key()).arg(now.0).arg(info.silo_id.as_str());
+        eval(&mut pipe, ADD_MEMBERS, &backend.index_key()).arg(now.0).arg(info.silo_id.as_str());
         eval(&mut pipe, RAISE_COUNTER, &backend.counter_key(&info.silo_id)).arg(info.incarnation);
-        pipe.cmd("SET").arg(backend.version_key()).arg(now.0).arg("NX").ignore();
+        eval(&mut pipe, BEGIN_VERSION, &backend.version_key()).arg(now.0).ignore();
         let (outcome, Flag(is_new_in_index), Flag(_)): (Value, Flag, Flag) = self.run(pipe).await?;
         Ok(match outcome {
             Value::Int(0) => WriteOutcome::Created,
@@ -434,9 +436,9 @@ impl MembershipStore for RedisMembershipStore {
     async fn add_to_index(&self, ids: &[SiloId]) -> StoreResult<bool> {
         let now = self.time().await?;
         let mut pipe = ::redis::pipe();
-        pipe.cmd("ZADD").arg(self.backend.index_key());
+        eval(&mut pipe, ADD_MEMBERS, &self.backend.index_key()).arg(now.0);
         for id in ids {
-            pipe.arg(now.0).arg(id.as_str());
+            pipe.arg(id.as_str());
         }
         Ok(self.count(pipe).await? > 0)
     }
@@ -484,7 +486,8 @@ impl MembershipStore for RedisMembershipStore {
         let mut pipe = ::redis::pipe();
         // Executes the commands of the scripts directly, because the error of a script does not name the refused
         // command.
-        pipe.cmd("SET").arg(&key).arg("").arg("PX").arg(millis(VOTE_TTL)).ignore();
+        pipe.cmd("SET").arg(&key).arg(0).arg("PX").arg(millis(VOTE_TTL)).ignore();
+        pipe.cmd("INCRBY").arg(&key).arg(1).ignore();
         pipe.cmd("DEL").arg(&key).ignore();
         pipe.cmd("ZADD").arg(&key).arg(0).arg(id.as_str()).ignore();
         pipe.cmd("ZREMRANGEBYSCORE").arg(&key).arg(0).arg(0).ignore();
@@ -496,7 +499,12 @@ impl MembershipStore for RedisMembershipStore {
         pipe.cmd("ZREM").arg(backend.index_key()).arg("").ignore();
         pipe.cmd("ZRANGEBYSCORE").arg(backend.index_key()).arg(0).arg(0).ignore();
         pipe.cmd("PUBLISH").arg(backend.suspicion_channel()).arg("").ignore();
-        self.run(pipe).await
+        let answers = self.connection.clone().req_packed_commands(&pipe, 0, pipe.len()).await;
+        let mut errors =
+            answers.map_err(RedisStoreError::from)?.into_iter().filter_map(|it| it.extract_error().err());
+        // A full Redis has checked the permission, and accepts the command within a script.
+        let refused = errors.find(|error| error.code() != Some("OOM"));
+        refused.map_or(Ok(()), |error| Err(RedisStoreError::from(error).into()))
     }
 }
 

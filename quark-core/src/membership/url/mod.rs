@@ -65,7 +65,7 @@ impl FromStr for MembershipUrl {
         match scheme {
             // One URL may name both the store and the membership, whose rows wait for no replica.
             _ if is_redis_scheme(scheme) => {
-                RedisUrl::new("membership", &RedisUrl::split_replicas(text).0).map(Self::Redis)
+                RedisUrl::new("membership", &RedisUrl::split_store_options(text).0).map(Self::Redis)
             }
             "gossip" => gossip::parse(text, rest),
             "static" => static_and_memory::parse_static(text, rest),

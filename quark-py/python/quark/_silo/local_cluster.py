@@ -154,7 +154,7 @@ def _announced(folder: Path, run: Run) -> Iterator[None]:
 
 
 def make_folder(folder: Path) -> None:
-    folder.mkdir(exist_ok=True)
+    folder.mkdir(0o700, exist_ok=True)
     (folder / ".gitignore").write_text("*\n")
 
 

@@ -7,6 +7,8 @@ from typing import Any, Callable, Iterator, NamedTuple, Optional, Tuple
 from .._runtime.errors import IncompatibleError, InvalidArgumentError, PayloadTooLargeError
 from .._runtime.requests import encodable
 
+COMMIT_DURABLY = "quark.commit_durably()"
+
 
 class Statement(NamedTuple):
     """A statement with ``{}`` in place of each value."""
@@ -17,6 +19,10 @@ class Statement(NamedTuple):
     def text(self, marker: str) -> str:
         """Returns it with the markers of a driver, in which ``{}`` stands for the value's number: ``%s`` or ``${}``."""
         return _with_markers(self.template, marker, len(self.values))
+
+    def durable(self) -> "Statement":
+        """Returns a call of one of Quark's functions whose transaction waits for the disk, whatever the connection's setting is."""
+        return Statement(f"{self.template}, {COMMIT_DURABLY}", self.values)
 
 
 @functools.lru_cache(maxsize=128)

@@ -18,7 +18,7 @@ from .._silo.stores import Location
 from .._sql import joining, stand_in, turns
 from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
-from .._sql.statements import Statement
+from .._sql.statements import Execute, Statement
 from .._sql.turns import Function
 from .._tasks import eager, signalling
 from . import _client, _connections, _eager, _internals, _pending, _settings, _test_cases
@@ -50,8 +50,9 @@ def signal(to: object, name: str, value: object = True, *, idempotency_key: Opti
     ``to`` is a task with an id, a handle, or the id of a job.
     """
     sent, _ = signalling.for_connection(to, name, Django().plain(value), idempotency_key)
+    execute = _executor(connections[_settings.database()])
     with transaction.atomic(_settings.database()):
-        return bool(Django().signal(sent))
+        return bool(Django().signal(sent, execute))
 
 
 async def aenqueue(
@@ -122,8 +123,8 @@ class Django:
         """The same on an event loop."""
         return await sync_to_async(_send_many)(batch)
 
-    def signal(self, signal: Signal) -> Optional[bool]:
-        """Returns whether there is a job; None outside of transactions."""
+    def signal(self, signal: Signal, send: Optional[Execute] = None) -> Optional[bool]:
+        """Returns whether there is a job; None outside of transactions. `send` is for a transaction of Quark's own."""
         connection = connections[_settings.database()]
         if not connection.in_atomic_block or not _has_transaction(connection):
             for other in filter(_has_transaction, connections.all(initialized_only=True)):
@@ -133,7 +134,7 @@ class Django:
         execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
         is_for_server = not is_held and stand_in.current() is None and eager.runner() is None
         if is_for_server and _has_store(connection) and signal.is_possible(execute):
-            if is_found := signal.send(execute, _settings.cluster()):
+            if is_found := signal.send(send or execute, _settings.cluster()):
                 transaction.on_commit(signal.hurry, connection.alias)
             return is_found
         started = stand_in.held_starts(stand_in.test_cluster() or "")
@@ -242,8 +243,9 @@ def _send_many(batch: Batch) -> Optional[list[str]]:
             batch.check()
         with _eager.postponed(connection):
             return [str(_send_checked(connection, message)) for message in batch.messages]
+    execute = _executor(connection)
     with transaction.atomic(connection.alias):
-        jobs = batch.send_in_sql(functools.partial(_execute, connection.alias), _settings.cluster())
+        jobs = batch.send_in_sql(execute, _settings.cluster())
     for job in jobs:
         _pending.note_start(connection, job)
     for message in batch.one_of_each_task() if connection.in_atomic_block or connection.get_autocommit() else ():
@@ -252,7 +254,7 @@ def _send_many(batch: Batch) -> Optional[list[str]]:
 
 
 def _send_on(connection: Any, message: Message) -> Optional[str]:
-    execute = functools.partial(_execute, connection.alias)
+    execute = _executor(connection)
     if _is_held(connection):
         # A worker of the test's own may wait for what its actors are sent.
         is_for_others = not message.is_task and not _test_cases.is_in_test_case(connection) and _has_schema(connection)
@@ -311,6 +313,13 @@ def _store(messages: list[Message]) -> None:
         with contextlib.suppress(QuarkError):
             for method, payload in (("quark.wake", b""), ("quark.resume", b"jobs"), ("quark.resume", b"delays")):
                 _client.client().notify(*actor, method, payload, timeout=1)
+
+
+def _executor(connection: Any) -> Execute:
+    """Outside of the application's transactions the commit is Quark's own, and so waits for the disk."""
+    execute = functools.partial(_execute, connection.alias)
+    is_own = not connection.in_atomic_block and not _has_transaction(connection)
+    return (lambda statement: execute(statement.durable())) if is_own else execute
 
 
 def _execute(alias: str, statement: Statement) -> Any:

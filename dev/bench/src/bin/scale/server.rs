@@ -15,7 +15,7 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn start() -> Result<Self> {
-        let redis = Redis::start(&["--slowlog-log-slower-than", "5000"])?;
+        let redis = Redis::start(&["--appendonly", "no", "--slowlog-log-slower-than", "5000"])?;
         Ok(Self { connection: redis::Client::open(redis.url())?.get_connection()?, redis })
     }
 

@@ -5,7 +5,7 @@ use quark_core::{RedisCommand, RedisValue};
 
 use super::super::job_steps::JobStep;
 use super::super::listing::items;
-use super::super::script::{Part, Script, Table, text};
+use super::super::script::{Part, Script, Table, flag, text};
 use super::super::{commits, mail_format};
 
 /// The most that one read takes from the outboxes of a partition. Lua's `unpack` takes fewer than 8,000 values.
@@ -86,7 +86,8 @@ impl Front {
     /// Returns the one script that appends all these messages; `None` if one of them is unreadable.
     pub(super) fn push(&self, cluster: &str) -> Option<RedisCommand> {
         let mut script = Script::on(cluster, Part::Push, self.target, Table::Mail);
-        script.arguments([mail_format::hex(self.source).into()]);
+        let has_jobs = self.parcels.iter().any(JobStep::is_parcel);
+        script.arguments([mail_format::hex(self.source).into(), flag(has_jobs)]);
         for (entry, parcel) in self.entries.iter().zip(&self.parcels) {
             script.arguments([mail_format::parse_outbox_entry(entry)?.1]);
             if let Some(step) = JobStep::of_parcel(parcel) {

@@ -13,5 +13,5 @@ fn each_commit_reaches_the_disk() {
     assert_eq!(setting("synchronous").unwrap(), 2.into());
     assert_eq!(setting("fullfsync").unwrap(), 1.into());
     drop(connection);
-    std::fs::remove_file(path).unwrap();
+    fs::remove_file(path).unwrap();
 }

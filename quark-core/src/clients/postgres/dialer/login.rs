@@ -17,6 +17,7 @@ use tokio_postgres::{CancelToken, Config};
 
 use crate::clients::postgres::connection::Connection;
 use crate::clients::postgres::error::{Cause, PostgresError};
+use crate::clients::progress::Progress;
 use crate::types::error::shortened;
 
 const METHODS: [&str; 7] = ["none", "password", "md5", "scram-sha-256", "gss", "sspi", "oauth"];
@@ -95,9 +96,11 @@ impl Login {
         socket: Box<dyn Socket>,
         certificate_hash: Option<Vec<u8>>,
     ) -> Result<Connection, Failure> {
-        let stream = Stream { socket, certificate_hash, unchecked: Some((self.demands.clone(), Vec::new())) };
+        let (socket, progress) = Progress::watch(socket);
+        let unchecked = Some((self.demands.clone(), Vec::new()));
+        let stream = Stream { socket: Box::new(socket), certificate_hash, unchecked };
         let error = match self.config.connect_raw(stream, Opened).await {
-            Ok((client, socket)) => return Ok(Connection::new(client, socket)),
+            Ok((client, socket)) => return Ok(Connection::new(client, socket, progress)),
             Err(error) => error,
         };
         let source = error.source().and_then(|source| source.downcast_ref::<io::Error>()?.get_ref());

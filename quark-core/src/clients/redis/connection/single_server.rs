@@ -15,6 +15,7 @@ use super::super::store_error::{StoreError, StoreResult};
 use super::RESPONSE_TIMEOUT;
 use super::replies::Exchange;
 use crate::clients::RedisUrl;
+use crate::clients::progress::{Progress, limit_unsent};
 use crate::clients::redis::tls::HostnameConnector;
 use crate::clients::url::redis::{Login, RedisForm};
 use crate::process::sigpipe::NoSigpipe;
@@ -37,6 +38,7 @@ pub(super) struct RedisDialer {
 #[derive(Clone)]
 pub(crate) struct ServerConnection {
     requests: MultiplexedConnection,
+    progress: Progress,
     _driver: Arc<JoinSet<()>>,
 }
 
@@ -44,13 +46,20 @@ impl ServerConnection {
     /// Sends the commands, and returns the responses if these are theirs.
     pub(super) async fn exchange(&self, exchange: &Exchange) -> RedisResult<Vec<Value>> {
         let pipeline = exchange.pipeline();
-        exchange.own(self.requests.clone().req_packed_commands(pipeline, 0, pipeline.len()).await?)
+        let mut requests = self.requests.clone();
+        exchange
+            .own(answered(&self.progress, requests.req_packed_commands(pipeline, 0, pipeline.len())).await?)
     }
+}
+
+async fn answered<T>(progress: &Progress, answer: RedisFuture<'_, T>) -> RedisResult<T> {
+    let answer = progress.unless_silent(RESPONSE_TIMEOUT, answer).await;
+    answer.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
 }
 
 impl ConnectionLike for ServerConnection {
     fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
-        self.requests.req_packed_command(command)
+        Box::pin(answered(&self.progress, self.requests.req_packed_command(command)))
     }
 
     fn req_packed_commands<'a>(
@@ -59,7 +68,7 @@ impl ConnectionLike for ServerConnection {
         offset: usize,
         count: usize,
     ) -> RedisFuture<'a, Vec<Value>> {
-        self.requests.req_packed_commands(pipeline, offset, count)
+        Box::pin(answered(&self.progress, self.requests.req_packed_commands(pipeline, offset, count)))
     }
 
     fn get_db(&self) -> i64 {
@@ -104,13 +113,13 @@ impl RedisDialer {
         limit: Duration,
     ) -> StoreResult<ServerConnection> {
         let opening = async {
-            let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_TIMEOUT));
-            let stream = self.open_stream(server).await?;
+            let config = AsyncConnectionConfig::new().set_response_timeout(None);
+            let (stream, progress) = Progress::watch(self.open_stream(server).await?);
             let info = RedisConnectionInfo::default().set_skip_set_lib_name();
             let (requests, work) = MultiplexedConnection::new_with_config(&info, stream, config).await?;
             let mut driver = JoinSet::new();
             driver.spawn(work);
-            let mut connection = ServerConnection { requests, _driver: Arc::new(driver) };
+            let mut connection = ServerConnection { requests, progress, _driver: Arc::new(driver) };
             // Sent here and not by the crate `redis`, which reports any error during login as a wrong password.
             let mut setup = ::redis::pipe();
             if let Some(login) = login {
@@ -170,6 +179,7 @@ impl RedisDialer {
 async fn open_tcp(server: &Endpoint) -> io::Result<NoSigpipe> {
     let tcp = TcpStream::connect((server.host(), server.port())).await?;
     tcp.set_nodelay(true)?;
+    limit_unsent(&tcp)?;
     // Discards unsent commands when the connection is dropped. Otherwise the system would deliver them after an outage,
     // later than commands of the next connection.
     tcp.set_zero_linger()?;

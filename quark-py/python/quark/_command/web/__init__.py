@@ -13,10 +13,8 @@ from ..options import Options, UsageError, add_cluster
 
 HELP = "show a cluster, its jobs and its messages in the browser"
 DESCRIPTION = """\
-Serves a page on this machine that shows the same as `quark top`, and the jobs and messages in the store. With the token that
-it prints, the page also retries, cancels and drops them. Ctrl-C ends it.
-
-Behind a proxy, give --token: otherwise the proxy may pass for a reader on this machine, who needs none."""
+Serves a page on this machine that shows the same as `quark top`, and the jobs and messages in the store. The page also
+retries, cancels and drops them. It needs the token in the address that the command prints. Ctrl-C ends it."""
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
@@ -26,7 +24,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument(
         "--listen", metavar="HOST:PORT", default="127.0.0.1:9465", help="the address of the page (default: 127.0.0.1:9465)"
     )
-    token = "a token that stays, and that each read needs too (default: QUARK_WEB_TOKEN)"
+    token = "a token that stays, in place of a new one at each start (default: QUARK_WEB_TOKEN)"
     sub.add_argument("--token", metavar="TOKEN", default=_quark.variable("QUARK_WEB_TOKEN"), help=token)
     sub.add_argument("--read-only", action="store_true", help="change nothing, whoever asks")
 
@@ -42,18 +40,15 @@ def run(options: Options) -> int:
     options.check_discovery()
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(Server(options))
+        _quark.require_http_token(server.token)
         client = stack.enter_context(options.client(Client, http="127.0.0.1:0"))
-        print(f"cluster {options.cluster}: {server.url}")
+        print(f"cluster {options.cluster}: {server.url}/#token={server.token if options.token is None else 'TOKEN'}")
         work: Union[Work, str]
         if isinstance(store, str):
             work = f"quark web has no store: {store}"
             print(f"jobs and messages are not shown: {store}")
         else:
             work = stack.enter_context(Work(options, store, client))
-        if options.token is not None:
-            print(f"open it with your token: {server.url}/#token=TOKEN")
-        elif not isinstance(store, str):
-            print(f"{'from other machines' if options.read_only else 'to retry, cancel and drop'}: {server.url}/#token={server.token}")
         print("\nCtrl-C ends", flush=True)
         server.serve(str(client.http_endpoint), work)
     return 0

@@ -27,7 +27,6 @@ _STORE = "/store/"
 _PROBES = ("/livez", "/readyz", "/metrics")
 #: The parts that it adds to the page, in their order.
 _PARTS = ("common", "jobs", "failures", "messages", "schedules", "chart", "overview")
-_OF_PROXIES = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 #: The headers of the server's own answers.
 _HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "Content-Security-Policy": "default-src 'none'"}
 
@@ -62,7 +61,7 @@ class Server(socketserver.ThreadingTCPServer):
             raise OSError(0, f"--listen {options.listen!r}: {error.strerror}") from error
         self.url = f"http://{host}:{self.server_address[1]}"
         self.token: str = options.token or secrets.token_urlsafe(24)
-        self.always_needs_token, self.is_read_only = options.token is not None, bool(options.read_only)
+        self.is_read_only = bool(options.read_only)
         self.has_tls = options.tls_authority is not None
 
     def serve(self, inner: str, work: Union[Work, str]) -> None:
@@ -87,8 +86,9 @@ class _Request(BaseHTTPRequestHandler):
         try:
             if self.server.has_tls and not _is_loopback(self.client_address[0]) and path not in _PROBES:
                 raise Refusal(HTTPStatus.FORBIDDEN, "the cluster uses TLS: only callers on this machine may look")
-            if self.server.always_needs_token and path not in ("/", *_PROBES) and not self._has_token():
-                raise Refusal(HTTPStatus.UNAUTHORIZED, "this needs the token that quark web was started with")
+            # The page itself has no data, and a browser asks for it without the token.
+            if path not in ("/", *_PROBES) and not self._has_token():
+                raise Refusal(HTTPStatus.UNAUTHORIZED, "this needs the token that quark web has printed at its start, or was given")
             if path.startswith(_STORE):
                 answer = json.dumps(self._use_store(path.removeprefix(_STORE), Query(dict(parse_qsl(query)))))
                 self._send(HTTPStatus.OK, {**_HEADERS, "Content-Type": "application/json"}.items(), answer.encode())
@@ -113,8 +113,6 @@ class _Request(BaseHTTPRequestHandler):
             raise Refusal(HTTPStatus.FORBIDDEN, "the request comes from another site")
         if is_change and self.server.is_read_only:
             raise Refusal(HTTPStatus.FORBIDDEN, "quark web runs with --read-only")
-        if not self._has_token() and (is_change or name == "token" or not (self._is_on_this_machine() and self._names_this_machine())):
-            raise Refusal(HTTPStatus.UNAUTHORIZED, "this needs the token that quark web has printed at its start")
         if name == "token":
             return {}
         if isinstance(work, str):
@@ -136,29 +134,10 @@ class _Request(BaseHTTPRequestHandler):
             return site not in ("same-origin", "none")
         return origin is not None and origin.partition("://")[2] != self.headers.get("Host")
 
-    def _is_on_this_machine(self) -> bool:
-        return _is_loopback(self.client_address[0]) and not any(name in self.headers for name in _OF_PROXIES)
-
-    def _names_this_machine(self) -> bool:
-        """False for a site that lets its own name resolve to this machine."""
-        host = self.headers.get("Host", "")
-        name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
-        with contextlib.suppress(ValueError):
-            return name == "localhost" or ipaddress.ip_address(name) is not None
-        return False
-
     def _pass_on(self, is_page: bool) -> None:
-        """The read-only server decides by these headers whether it answers, and whether it leaves out the program's values."""
-        headers: Dict[str, str] = {}
-        # The page itself has no data, and a browser asks for it without the token.
-        if not (is_page or self._has_token()):
-            if _is_loopback(self.client_address[0]):
-                headers["Host"] = self.headers.get("Host", "")
-            if not self._is_on_this_machine():
-                headers["X-Forwarded-For"] = self.client_address[0]
         try:
             with contextlib.closing(http.client.HTTPConnection(self.server.inner, timeout=60)) as inner:
-                inner.request("GET", self.path, headers=headers)
+                inner.request("GET", self.path, headers={"X-Quark-Token": self.server.token})
                 answer = inner.getresponse()
                 body = answer.read()
         except (ValueError, http.client.InvalidURL):
