@@ -229,6 +229,17 @@ def test_a_key_whose_time_is_over_starts_a_new_job_although_its_first_has_failed
     assert Counter(RUNS) == dict.fromkeys(ways.names, 2)
 
 
+def test_a_repeatable_read_finds_the_key_of_a_job_that_has_ended_since_its_snapshot(ways):
+    keyed = one_key.using(idempotency_key="k")
+    first = keyed.start("once").id
+    with psycopg.connect(ways.url) as connection:
+        connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        connection.execute("SELECT FROM quark.jobs")
+        with ways.worker():
+            ways.settle()
+        assert quark.sql.start(connection, keyed, "once") == first
+
+
 @pytest.mark.parametrize("ending", ["commit", "rollback"])
 def test_a_start_waits_for_an_open_transaction_with_its_key_and_holds_up_no_other(ways, ending):
     keyed = one_key.using(idempotency_key="k")
