@@ -3120,7 +3120,7 @@ void quark_context_free(quark_context_t *context);
 
 /**
  * Two silos differ in their cluster, protocol, transport or store, or one does not support the other's number of
- * virtual nodes.
+ * virtual nodes. Or the store has an earlier format than this release needs.
  */
 #define QUARK_INCOMPATIBLE 20
 

@@ -10,6 +10,7 @@ use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, 
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::step::{IS_JOB, IS_TASK};
 use crate::engine::actors::directory::{Directory, Mailboxes, Runner as _};
 use crate::engine::actors::interleave::wire;
 use crate::engine::actors::{following, handover};
@@ -39,10 +40,6 @@ use crate::values::task_slots::TaskSlots;
 
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
 const METHODS: &str = "quark.methods";
-/// Asks whether the type is that of a task. The answer is JSON.
-pub(super) const IS_TASK: &str = "quark.is_task";
-/// Asks whether the method that the payload names is a job, and takes the encoding of the request. The answer is JSON.
-pub(super) const IS_JOB: &str = "quark.is_job";
 /// The code of jobs is looked at in one of this many rounds of the watchdog.
 const ROUNDS_FOR_HANGS: u64 = 10;
 /// The time between two updates of the health while a type has no work. A worker polls on the same beat.

@@ -21,6 +21,7 @@ use quark_core::{BoxFuture, Error, ErrorKind, Result, Span, StepKey};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(super) use self::call_or_child::{IS_JOB, IS_TASK};
 use self::waits::Overtime;
 use super::step_plan::{StepKind, StepPlan};
 use super::steps::Steps;

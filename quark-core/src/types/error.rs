@@ -86,7 +86,7 @@ error_kinds! {
     /// The owner of the actor may be cut off from the cluster or evicted, and serves nothing at the moment.
     Isolated = 19, "ISOLATED", No, true;
     /// Two silos differ in their cluster, protocol, transport or store, or do not support the number of
-    /// virtual nodes. Or the store has another format than this release needs.
+    /// virtual nodes. Or the store has an earlier format than this release needs.
     Incompatible = 20, "INCOMPATIBLE", No, false;
     /// The call would wait for itself, or turns of actors would wait for each other; the message names them.
     Reentrant = 21, "REENTRANT", No, false;

@@ -54,7 +54,7 @@ pub const QUARK_ADDRESS_IN_USE: quark_status_t = 18;
 /// The owner of the actor may be cut off from the cluster or evicted, and serves nothing at the moment.
 pub const QUARK_ISOLATED: quark_status_t = 19;
 /// Two silos differ in their cluster, protocol, transport or store, or one does not support the other's number of
-/// virtual nodes. Or the store has another format than this release needs.
+/// virtual nodes. Or the store has an earlier format than this release needs.
 pub const QUARK_INCOMPATIBLE: quark_status_t = 20;
 /// The call would wait for itself, or turns of actors would wait for each other; the message names them.
 pub const QUARK_REENTRANT: quark_status_t = 21;

@@ -43,7 +43,7 @@ fn texts(py: Python<'_>, ids: Vec<JobId>) -> PyResult<Py<PyAny>> {
 /// Checks a start, and returns the id that a transaction on another database gives out for it without a look at the store.
 #[pyfunction]
 pub(crate) fn id_before_commit(py: Python<'_>, start: StartFields<'_>) -> PyResult<String> {
-    Ok(single(start, py, None)?.ids().map(|id| id.to_string()).collect())
+    Ok(single(start, py, None)?.ids().map(ToString::to_string).collect())
 }
 
 /// Checks and joins what a transaction on another database has committed: each start with the id from before the commit.

@@ -8,11 +8,15 @@ use quark_core::Result;
 use quark_core::host::CallKey;
 
 use super::{Next, Report, Shared};
-use crate::host::actor_type::{IS_JOB, IS_TASK};
 use crate::host::child::child_of;
 use crate::persist::type_context::silo_ended;
 use crate::rules::workflows::EntryKind;
 use crate::values::letter::Letter;
+
+/// Asks whether the type is that of a task. The answer is JSON.
+pub(in crate::host) const IS_TASK: &str = "quark.is_task";
+/// Asks whether the method that the payload names is a job, and takes the encoding of the request. The answer is JSON.
+pub(in crate::host) const IS_JOB: &str = "quark.is_job";
 
 impl Shared {
     /// Returns `None` if the step has ended, or must ask again.

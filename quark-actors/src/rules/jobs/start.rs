@@ -144,7 +144,7 @@ impl Start {
             method: (!body.is_task()).then(|| (body.method.clone(), body.encoding.clone())),
             is_tracked: body.is_start(),
             key: self.key.as_ref().map(|key| key.text().into()),
-            job_of_key: derived_id(self).map(|id| id.message()),
+            job_of_key: derived_id(self.actor(), body, self.key()).map(|id| id.message()),
             priority: body.priority(),
             delay: if body.has_delay() { body.delay_from(SystemTime::now()) } else { Duration::ZERO },
             delay_until: terms.and_then(Terms::end_of_delay),

@@ -8,11 +8,11 @@ use prost::Message as _;
 use quark_core::Error;
 
 use super::cause::cause_of;
+use super::first_start::FirstStart;
 use super::gathering::Gathering;
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
 use super::reported::Reported;
-use super::start_key::FirstStart;
 use super::verdicts::{self, cancellation};
 use crate::persist::rows::Rows;
 use crate::rules::runs::history::History;

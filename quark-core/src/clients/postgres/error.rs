@@ -33,7 +33,7 @@ pub(crate) enum Cause {
     Forbidden,
     /// The password, the certificates or the tables are wrong.
     Setup,
-    /// The schema has another format.
+    /// The schema has an earlier format.
     Format,
 }
 
@@ -105,7 +105,7 @@ impl PostgresError {
     }
 }
 
-/// `STORAGE_UNAVAILABLE`, or `INCOMPATIBLE` for another format.
+/// `STORAGE_UNAVAILABLE`, or `INCOMPATIBLE` for an earlier format.
 impl From<PostgresError> for Error {
     fn from(error: PostgresError) -> Self {
         let delivered = if error.is_in_doubt { Delivered::Unknown } else { Delivered::No };

@@ -91,7 +91,7 @@ impl Installation {
                 "the {name} has format {}, and this release needs format {own}; update this program",
                 found.format
             );
-            return Err(PostgresError::new(Cause::Format, problem));
+            return Err(setup(problem));
         }
         (self.check_id)(Some(&found.id)).map_err(setup)?;
         Ok(Some(found))

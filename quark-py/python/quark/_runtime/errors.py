@@ -199,7 +199,7 @@ class IsolatedError(QuarkError):
 class IncompatibleError(QuarkError):
     """Two silos differ in their cluster, protocol, transport or store, or do not support the number of virtual nodes.
 
-    Or the store has another format than this release needs.
+    Or the store has an earlier format than this release needs.
     """
 
 

@@ -99,7 +99,9 @@ pub(crate) async fn first_without_row(
     keyed: &KeyedStart<'_>,
     options: &OperationOptions,
 ) -> Result<Option<(Option<JobId>, Rows)>> {
-    let Some(id) = has_jobs_as_keys(link).await?.then(|| derived_id(start)).flatten() else {
+    let Some(id) =
+        has_jobs_as_keys(link).await?.then(|| derived_id(start.actor(), start.body(), start.key())).flatten()
+    else {
         return Ok(None);
     };
     let (job, now) = (reads::load(link, &id).await?, link.now().await?.shown);

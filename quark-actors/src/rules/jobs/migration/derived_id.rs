@@ -2,18 +2,20 @@
 
 use std::fmt::Write as _;
 
+use quark_core::host::CallKey;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 
-use crate::rules::jobs::Start;
+use crate::storage::ActorKey;
 use crate::storage::jobs::JobId;
 use crate::storage::queues::MessageId;
+use crate::values::letter::Body;
 use crate::values::start_options::id_made_of;
 
 /// Returns the id that the key of a start would have got.
-pub(crate) fn derived_id(start: &Start) -> Option<JobId> {
-    let key = start.key().filter(|key| !key.is_made() && start.body().is_tracked)?;
-    let (number, mut actor) = (derived_number(&start.body().method, key.text()), start.actor().clone());
-    if !start.has_chosen_id() {
+pub(crate) fn derived_id(receiver: &ActorKey, body: &Body, key: Option<&CallKey>) -> Option<JobId> {
+    let key = key.filter(|key| !key.is_made() && body.is_tracked)?;
+    let (number, mut actor) = (derived_number(&body.method, key.text()), receiver.clone());
+    if body.is_task() && !body.has_chosen_id(receiver) {
         actor.actor_id = id_made_of(number);
     }
     Some(JobId::new(actor, number))

@@ -14,7 +14,8 @@ use prost::Message;
 use quark_core::Text;
 
 use super::derived_id::derived_number;
-use crate::rules::jobs::{FirstStart, StoredJob, json_digest};
+use crate::rules::jobs::first_start::{FirstStart, json_digest};
+use crate::rules::jobs::stored::StoredJob;
 use crate::storage::jobs::JobId;
 use crate::storage::queues::{MessageId, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, NEVER};
