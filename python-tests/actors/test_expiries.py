@@ -138,9 +138,7 @@ async def test_the_functions_of_sql_start_and_signal_with_expiries(quark_cluster
 
 
 @pytest.mark.parametrize("each_store", ["sqlite", "redis"], indirect=True)
-async def test_an_outdated_index_ends_no_job_early(
-    quark_cluster, each_store, sms, checkout
-):
+async def test_an_outdated_index_ends_no_job_early(quark_cluster, each_store, sms, checkout):
     async with quark_cluster.silo("a", tasks=[checkout], **each_store):
         later, never = await sms.using(expires=7200).astart("later"), await sms.astart("never")
         if (url := each_store["storage"]).startswith("sqlite:"):

@@ -5,7 +5,6 @@ import json
 from collections import Counter
 from datetime import timedelta
 
-import psycopg
 import pytest
 
 import quark

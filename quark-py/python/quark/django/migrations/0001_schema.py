@@ -1,4 +1,4 @@
-"""Creates the schema, so that work can be started before the first worker has run. Each run of ``migrate`` updates it."""
+"""Creates the schema, so that work can be started before the first worker has run. Workers update it later."""
 
 from collections.abc import Sequence
 from typing import Any
