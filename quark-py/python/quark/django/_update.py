@@ -19,6 +19,9 @@ _last_plan: object = None
 class QuarkMigrate(Actor[None]):
     """Only a silo with actors updates its store."""
 
+    def ping(self) -> None:
+        """An actor needs a method."""
+
 
 def before_migrations(using: str = DEFAULT_DB_ALIAS, plan: Sequence[Any] = (), **_: Any) -> None:
     """Lets a silo join and leave, because that also looks for the workers of the earlier format."""
