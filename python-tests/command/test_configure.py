@@ -71,7 +71,7 @@ def test_a_silo_takes_it_unless_an_argument_says_otherwise(folder):
             return self.state
 
     def added(**options):
-        with quark.blocking.Silo(membership="memory://configured", actors=[Cart], **options) as silo:
+        with quark.blocking.Silo(actors=[Cart], **{"membership": "gossip://127.0.0.1:0", **options}) as silo:
             return silo.actor(Cart, "ann").add()
 
     quark.configure(storage="sqlite:chosen.db", cluster="shop")

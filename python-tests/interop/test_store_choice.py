@@ -284,3 +284,20 @@ def test_a_schema_of_its_own_needs_a_named_cluster(option, project, in_c, databa
 def test_a_role_with_the_name_of_quarks_schema_needs_no_named_cluster(project, database):
     project.name(["variable"], f"{database}?options=-csearch_path%3Dquark,public", None)
     assert project.run(*COMMAND, "jobs", "list").returncode == 0
+
+
+LONE = """
+import app, quark, sys
+for _ in range(2):
+    with {create}(membership=sys.argv[1], actors=[app.Counter]) as silo:
+        print(silo.actor(app.Counter, "ann").add())
+"""
+
+
+@pytest.mark.parametrize("membership", ["memory://lone", "static://"])
+def test_a_silo_that_sees_no_other_process_takes_the_store_only_if_it_asks(membership, project):
+    project.name(["variable"], "sqlite:jobs.db", "shop")
+    for create, counts in (("quark.blocking.Silo", "1\n1\n"), ("quark.blocking.Silo.from_env", "1\n2\n")):
+        assert not (project.folder / "jobs.db").exists()
+        ended = project.run(sys.executable, "-c", LONE.format(create=create), membership)
+        assert ended.stdout == counts, ended.stderr

@@ -30,6 +30,9 @@ def of_variables(given: dict[str, Any], names: Iterable[str]) -> dict[str, Any]:
             raise InvalidArgumentError("QUARK_TLS_AUTHORITY is missing")
         found["tls"] = Tls(*files)
     wanted = set(names) - set(configuration.CHOSEN)
+    needs_store = given.get("actors") or given.get("tasks")
+    if needs_store and _ends_at_process(given.get("membership")) and not stand_in.clusters():
+        wanted.add("storage")  # Such a silo has none by default.
     return {**{name: value for name, value in found.items() if name in wanted}, **given}
 
 
@@ -73,9 +76,15 @@ def for_object(membership: Any, cluster: Any, storage: Any, *, is_silo: bool) ->
         choice = Choice(None, configuration.DEFAULT_CLUSTER, None, {}, is_named=False)
     else:
         choice = configuration.choose(own)
-        choice = choice if stand_in.test_cluster() is None else choice._replace(storage=None)
+        if stand_in.test_cluster() is not None or _ends_at_process(membership):
+            choice = choice._replace(storage=None)
     storage, cluster, membership = (found if one is ... else one for one, found in zip(given.values(), choice))
     return choice._replace(storage=storage, named_cluster=cluster, membership=membership)
+
+
+def _ends_at_process(membership: object) -> bool:
+    """A silo with such a membership cannot see the other silos of a store, and would run their actors a second time."""
+    return isinstance(membership, str) and (membership.startswith("memory:") or membership == "static://")
 
 
 def _with_membership(own: Source, *, is_silo: bool, takes_store: bool) -> Choice:
