@@ -99,13 +99,24 @@ impl SiloConfig {
     }
 
     /// Takes the cluster, the membership and the store of the process, as far as this object has none, and returns the store.
-    /// `storage` is the object's own. Not a stable interface.
+    /// `storage` is the object's own. One that the program has given a membership within the process takes no other, because
+    /// it would not see the silos of that store, and run their actors a second time. Not a stable interface.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` naming the variable that cannot be used.
     #[doc(hidden)]
     pub fn take_defaults(&mut self, storage: Option<&str>) -> Result<Option<String>> {
-        let storage = self.adopt(store_choice::choose_store(&[self.source(storage)], &[], None)?)?;
+        let mut choice = store_choice::choose_store(&[self.source(storage)], &[], None)?;
+        let of_process = choice.membership.as_ref().and_then(|url| url.value.parse::<MembershipUrl>().ok());
+        let ends_at_process = match &self.membership {
+            Some(MembershipUrl::Memory { .. }) => true,
+            Some(MembershipUrl::Static(others)) => others.is_empty(),
+            _ => false,
+        };
+        if storage.is_none() && ends_at_process && self.membership != of_process {
+            choice.storage = None;
+        }
+        let storage = self.adopt(choice)?;
         if let (None, Some(url)) = (&self.membership, &storage) {
             self.membership = Some(store_choice::lone_membership(url).parse()?);
         }
