@@ -301,3 +301,27 @@ def test_a_silo_that_sees_no_other_process_takes_the_store_only_if_it_asks(membe
         assert not (project.folder / "jobs.db").exists()
         ended = project.run(sys.executable, "-c", LONE.format(create=create), membership)
         assert ended.stdout == counts, ended.stderr
+
+
+START = "import app; print(app.of_run.start().id)"
+
+
+@pytest.mark.parametrize("option", [("--cluster", "staging"), ("--storage", "sqlite:jobs.db")])
+def test_a_start_between_two_runs_of_the_folders_worker_meets_the_second(option, project):
+    project.name([], None, None)
+    for line in (WORKERS["of_run"], worker := [*WORKERS["of_run"], *option]):
+        with project.workers([line]):
+            pass
+    job = project.run(sys.executable, "-c", START).stdout.strip()
+    assert "1 job of of_run waits" in project.run(*COMMAND, "status").stdout
+    with project.workers([worker]):
+        waited = project.run(sys.executable, "-c", f"import app; print(app.of_run.job({job!r}).result(60))")
+    assert waited.stdout == "met\n", waited.stderr
+
+
+def test_a_start_is_refused_after_the_folders_worker_has_had_a_server(project, postgres_url, cluster_name):
+    project.name([], None, None)
+    for options in ([], ["--storage", postgres_url, "--cluster", cluster_name]):
+        with project.workers([[*WORKERS["of_run"], *options]]):
+            pass
+    assert_all_are_refused(project, ["plain", "many"], [], "the worker in this folder is a server")

@@ -15,6 +15,8 @@ def adopt_local_store(options: Options) -> bool:
     """Makes `options` name the SQLite file of the settings or of this folder, and a cluster without silos. Returns
     whether there is such a file.
     """
+    if options.storage is None and stores.file_of_folder() is not None:
+        options.take_folder()
     options.storage = local_cluster.file_url(options.storage or stores.file_of_folder())
     options.membership = "memory://nobody"
     return options.storage is not None

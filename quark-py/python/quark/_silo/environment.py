@@ -42,9 +42,12 @@ def with_folder(choice: Choice, *arguments: Source) -> Choice:
         return choice
     from . import local_cluster
 
-    # A worker's own import cannot wait for its end.
-    storage = local_cluster.DEFAULT_STORAGE if configuration.is_loading() else local_cluster.storage()
-    cluster = next((run.cluster for run in local_cluster.all_runs()), None)
+    storage: Optional[str] = local_cluster.DEFAULT_STORAGE
+    cluster = None
+    if configuration.is_loading():  # A worker's own import cannot wait for its end.
+        cluster = next((run.cluster for run in local_cluster.all_runs()), None)
+    elif (worker := local_cluster.worker()) is not None:
+        storage, cluster = worker.storage, worker.cluster
     return configuration.choose(*arguments, default=Source(FOLDER, storage, cluster))
 
 

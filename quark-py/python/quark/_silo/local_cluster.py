@@ -2,6 +2,7 @@
 
 Each run describes itself in a file in ``.quark``, which it keeps locked. So the file of a run that was killed does not count.
 A run with a store of SQLite does the same beside that file, where the runs of other folders find it.
+The store and the cluster of the last run stay in ``.quark``, for the work that is started until the next one.
 """
 
 import contextlib
@@ -23,6 +24,7 @@ _FIRST_PORT, _PORTS = 20_000, 10_000
 UNDECIDED = ""
 #: The seconds for which others wait for that. An import may fail, and `--reload` then waits for an edit.
 _PATIENCE = 30.0
+_LAST = "last.json"
 
 
 class Run(NamedTuple):
@@ -70,13 +72,21 @@ def membership(of: List[Run], port: int = 0) -> str:
 
 
 def storage() -> Optional[str]:
-    """Returns the store of the runs in this folder, or else the default. None if theirs is no file."""
+    """Returns the store of :func:`worker`, or else the default. None if that is no file."""
+    return DEFAULT_STORAGE if (run := worker()) is None else run.storage
+
+
+def worker() -> Optional[Run]:
+    """Returns a run in this folder once it has chosen its store, or else the last one that did."""
     end = time.monotonic() + _PATIENCE
-    while (found := next((run.storage for run in all_runs()), DEFAULT_STORAGE)) == UNDECIDED:
-        if time.monotonic() > end:
-            return DEFAULT_STORAGE
+    while (found := all_runs()) and time.monotonic() < end:
+        if found[0].storage != UNDECIDED:
+            return found[0]
         time.sleep(0.05)
-    return found
+    try:
+        return Run(*json.loads((FOLDER / _LAST).read_text()))
+    except (OSError, ValueError, TypeError):
+        return found[0]._replace(storage=DEFAULT_STORAGE) if found else None
 
 
 def file_url(storage: object) -> Optional[str]:
@@ -113,10 +123,15 @@ def joined(cluster: str, silos: int, storage: Optional[str]) -> Iterator[List[in
 
 
 def amend(folder: Path, ports: List[int], run: Run) -> None:
-    """Changes what the run with these ports has announced there."""
+    """Changes what the run with these ports has announced there, and keeps that beyond its end."""
     with contextlib.suppress(FileNotFoundError), _path(folder, ports).open("r+") as file:
         # In one write, so that no reader finds the file empty.
         file.write(json.dumps(run).ljust(os.fstat(file.fileno()).st_size))
+        # A file within the project goes with it, if that is moved or copied.
+        url = run.storage and run.storage.replace(f"sqlite:{folder.parent.resolve()}/", "sqlite:", 1)
+        new = folder / f"{_LAST}-{os.getpid()}"
+        new.write_text(json.dumps(Run(run.cluster, [], url)))
+        new.replace(folder / _LAST)
 
 
 @contextlib.contextmanager
