@@ -144,7 +144,7 @@ def test_a_web_app_and_a_command_are_told_that_the_worker_in_its_folder_has_anot
         status = run("actors", env={**PLAIN, "QUARK_STORAGE": "sqlite:shop.db"})
     assert "no worker has this store" in status.stderr
     assert re.search(
-        r"tasks are started in sqlite:\S+/shop.db .* but the worker in this folder has sqlite:\S+/other.db", told
+        r"would be started in sqlite:\S+/shop.db .* but the worker in this folder has sqlite:\S+/other.db", told
     )
 
 

@@ -325,3 +325,13 @@ def test_a_start_is_refused_after_the_folders_worker_has_had_a_server(project, p
         with project.workers([[*WORKERS["of_run"], *options]]):
             pass
     assert_all_are_refused(project, ["plain", "many"], [], "the worker in this folder is a server")
+
+
+@pytest.mark.parametrize("option", [("--cluster", "staging"), ("--storage", "sqlite:other.db")])
+def test_a_start_is_refused_if_only_a_worker_with_other_settings_runs(option, project):
+    project.name(["variable"], f"sqlite:{project.folder}/jobs.db", None)
+    with project.workers([[*WORKERS["of_run"], *option]]):
+        parts = "jobs.db (QUARK_STORAGE, cluster quark)", option[1].removeprefix("sqlite:")
+        assert_all_are_refused(project, ["plain", "awaited", "many"], [], *parts)
+        with project.workers([WORKERS["of_run"]]):
+            assert project.entries(["of_run"], ["plain"]) == {"plain": ["met"]}

@@ -62,7 +62,12 @@ def runs_with(storage: Optional[str]) -> List[Run]:
     """Returns the runs that have this store, which is no server: those of this folder, or else those of any. Without a store, all of this folder."""
     file = file_url(storage)
     here = [run for run in runs() if storage is None or run.storage in (file, UNDECIDED)]
-    return here or (runs(_beside(file)) if file else [])
+    return here or (runs_of_file(file) if file else [])
+
+
+def runs_of_file(url: str) -> List[Run]:
+    """Returns the runs of any folder that have the store with this whole path."""
+    return runs(_beside(url))
 
 
 def membership(of: List[Run], port: int = 0) -> str:

@@ -186,20 +186,30 @@ def _of_process(task: str) -> tuple[str, str]:
     if url.startswith("memory:") and not silos:
         raise InvalidArgumentError(f"{source}={url!r}: is within one process, and this one runs no silo")
     if not any(task in process.types.get(native, ()) for native in silos):
-        _compare_once(Source(str(source), url, choice.cluster))
+        has_silo = bool(silos) or configuration.is_loading() or configuration.of_worker() is not None
+        _compare_once(Source(str(source), url, choice.cluster), has_silo)
     return url, choice.cluster
 
 
-def _compare_with_folder(own: Source) -> None:
-    """Warns if this process starts tasks where the worker in its folder does not look. One elsewhere may do so."""
-    url, runs = str(own.storage), [run for run in local_cluster.all_runs() if run.storage]
-    if runs and not any(run.storage == local_cluster.file_url(url) and run.cluster == own.cluster for run in runs):
-        text = "tasks are started in %s (%s, cluster %s), but the worker in this folder has %s (cluster %s)"
-        place = _quark.storage_text(local_cluster.file_url(url) or url)
-        logging.logger("quark.handler").warning(text, place, own.name, own.cluster, runs[0].storage, runs[0].cluster)
+def _compare_with_folder(own: Source, has_silo: bool) -> None:
+    """Refuses a start in a file and a cluster that the worker in this folder does not read, nor any other that is known.
+
+    It only warns if there may be workers that it cannot see: those of a server, or those of this process.
+    """
+    file, runs = local_cluster.file_url(own.storage), [run for run in local_cluster.all_runs() if run.storage]
+    known = [*runs, *local_cluster.runs_of_file(file)] if runs and file else runs
+    if not runs or any(run.storage == file and run.cluster == own.cluster for run in known):
+        return
+    place = f"{_quark.storage_text(file or str(own.storage))} ({own.name}, cluster {own.cluster})"
+    other = f"the worker in this folder has {runs[0].storage} (cluster {runs[0].cluster})"
+    if file is None or has_silo:
+        logging.logger("quark.handler").warning("tasks are started in %s, but %s", place, other)
+    else:
+        advice = "give both the same store and cluster, as with QUARK_STORAGE and QUARK_CLUSTER"
+        raise InvalidArgumentError(f"the task would be started in {place}, but {other}; {advice}")
 
 
-_compare_once: Callable[[Source], None] = functools.lru_cache(maxsize=1024)(_compare_with_folder)
+_compare_once: Callable[[Source, bool], None] = functools.lru_cache(maxsize=1024)(_compare_with_folder)
 
 
 def _file_of_folder(task: str, url: Optional[str]) -> str:
