@@ -11,7 +11,7 @@ import pytest
 
 import quark
 from command_for_tests import COMMAND, PLAIN, child
-from support import BUILT, LIMIT, ROOT, compiled
+from support import BUILT, LIMIT, ROOT, OwnRedis, compiled
 
 pytestmark = pytest.mark.one_python
 
@@ -335,3 +335,25 @@ def test_a_start_is_refused_if_only_a_worker_with_other_settings_runs(option, pr
         assert_all_are_refused(project, ["plain", "awaited", "many"], [], *parts)
         with project.workers([WORKERS["of_run"]]):
             assert project.entries(["of_run"], ["plain"]) == {"plain": ["met"]}
+
+
+COMMITS = """
+import app, quark
+from django.db import transaction
+
+for start in (app.of_run.start, lambda: quark.start_many([app.of_run.prepare()])):
+    try:
+        with transaction.atomic():
+            transaction.on_commit(lambda: print("committed"))
+            start()
+    except quark.StorageUnavailableError as error:
+        print("unfit" if "appendonly no" in error.message else "away")
+"""
+
+
+def test_django_refuses_an_unfit_redis_before_the_commit_but_not_one_that_is_away(project):
+    with OwnRedis("--appendonly", "no") as server:
+        project.name(["QUARK"], server.url, "shop")
+        assert project.run(sys.executable, "-c", COMMITS).stdout.split() == ["unfit", "unfit"]
+        server.kill()
+        assert project.run(sys.executable, "-c", COMMITS).stdout.split() == ["committed", "away"] * 2

@@ -22,6 +22,8 @@ _CLOSING = 2.0
 
 _lock = threading.Lock()
 _open: "dict[Location, _OpenStore]" = {}
+#: The stores in Redis that have passed their checks.
+_fit: "set[Location]" = set()
 #: What a forked child has inherited, and must neither use nor close.
 _inherited: "list[_OpenStore]" = []
 
@@ -68,6 +70,16 @@ class Location(NamedTuple):
                 logging.install()
                 _open[self] = _OpenStore(self.url, self.cluster if is_named else configuration.if_named(self.cluster))
             return _open[self].jobs()
+
+    def check_redis(self) -> None:
+        """Raises the error of a Redis that would refuse each start, but not of one that is away. One success is enough."""
+        if self.url.startswith("redis") and self not in _fit:
+            try:
+                _quark.Store(self.url, self.cluster).load("Probe", "-")
+                _fit.add(self)
+            except QuarkError as error:
+                if not (error.retryable or isinstance(error, TimeoutError)):
+                    raise
 
     def __repr__(self) -> str:
         return f"<the store of the cluster {self.cluster!r}>"  # The URL may have a password.

@@ -216,7 +216,7 @@ def _connection_for_sending() -> Any:
 def _send(message: Message) -> Optional[str]:
     connection = _connection_for_sending()
     if _is_stored_after_commit(connection, message):
-        jobs = _jobs_for(message)  # A missing file is refused before the commit.
+        jobs = _checked_jobs_for(message)
         Batch.of_one(message).look_up(lambda: jobs)
     return _send_checked(connection, message)
 
@@ -237,7 +237,7 @@ def _send_many(batch: Batch) -> Optional[list[str]]:
         return None
     if is_in_test or is_after_commit:
         if is_after_commit:
-            store = _jobs_for(first)
+            store = _checked_jobs_for(first)
             batch.look_up(lambda: store)
         else:
             batch.check()
@@ -281,7 +281,19 @@ def _is_stored_after_commit(connection: Any, message: Message) -> bool:
 
 def _jobs_for(message: Message) -> _quark.Jobs:
     """Returns the store that takes a message after the commit."""
-    return (stores.location("eager") if _is_eager(message) else Location(*_settings.location())).jobs()
+    return _location_for(message).jobs()
+
+
+def _checked_jobs_for(message: Message) -> _quark.Jobs:
+    """The same before the commit, where a missing file or an unfit Redis is refused."""
+    location = _location_for(message)
+    jobs = location.jobs()
+    location.check_redis()
+    return jobs
+
+
+def _location_for(message: Message) -> Location:
+    return stores.location("eager") if _is_eager(message) else Location(*_settings.location())
 
 
 def _is_eager(message: Message) -> bool:
