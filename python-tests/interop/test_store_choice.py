@@ -357,3 +357,27 @@ def test_django_refuses_an_unfit_redis_before_the_commit_but_not_one_that_is_awa
         assert project.run(sys.executable, "-c", COMMITS).stdout.split() == ["unfit", "unfit"]
         server.kill()
         assert project.run(sys.executable, "-c", COMMITS).stdout.split() == ["committed", "away"] * 2
+
+
+DJANGO_TESTS = """
+from django.test import TestCase, TransactionTestCase
+from .tasks import of_django
+
+class Starts:
+    def test_start(self):
+        self.assertEqual(of_django.start().result(), "met")
+
+class RolledBack(Starts, TestCase): ...
+class Committed(Starts, TransactionTestCase): ...
+"""
+
+
+@pytest.mark.parametrize(("variable", "value"), [("QUARK_STORAGE", "sqlite:other.db"), ("QUARK_CLUSTER", "staging")])
+def test_sources_that_disagree_stop_djangos_worker_but_not_its_tests(variable, value, project):
+    project.name(["QUARK"], "sqlite:jobs.db", "production")
+    project.env[variable] = value
+    (project.folder / "shop/tests.py").write_text(DJANGO_TESTS)
+    tested = project.run(sys.executable, "-m", "django", "test", "--noinput")
+    assert tested.returncode == 0 and "Ran 2 tests" in tested.stderr, tested.stderr
+    assert not list(project.folder.glob("*.db"))
+    assert project.run(*WORKERS["of_django"]).stderr.startswith("quark: Django's QUARK names the")

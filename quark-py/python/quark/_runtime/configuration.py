@@ -129,6 +129,11 @@ def arounds_of_silo(own: Any) -> list[Any]:
     return found
 
 
+def configured() -> Source:
+    """Returns what ``quark.configure`` has named."""
+    return Source(CONFIGURE, _configured.storage, _configured.cluster)
+
+
 def choose(
     *arguments: Source, others: Sequence[Source] = (), default: Optional[Source] = None, of: Optional[Framework] = None
 ) -> Choice:
@@ -136,7 +141,7 @@ def choose(
 
     The default of a framework comes before `default`. `of` stands in for the framework that is installed.
     """
-    given, code = [*arguments, *_options], [*others, Source(CONFIGURE, _configured.storage, _configured.cluster)]
+    given, code = [*arguments, *_options], [*others, configured()]
     if _of_worker is not None:
         given.append(Source("this worker", *_of_worker[:3]))
     if (of := of or framework) is not None:

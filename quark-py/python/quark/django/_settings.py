@@ -17,6 +17,7 @@ from .._runtime.errors import InvalidArgumentError, NoSiloError
 from .._silo import environment
 from .._silo.base import ClientBase, SiloBase
 from .._sql import joining
+from . import _internals
 
 #: The keys that are not passed to a silo or a client. Those of `Settings` reach them as the ones of ``quark.configure`` do.
 _OF_PROJECT = {"database", "connections", *Settings._fields}
@@ -109,7 +110,10 @@ def _choice() -> Choice:
 
 
 def _named_storage() -> Optional[str]:
-    return choice.storage if (choice := _choice()).is_named else None
+    """A test has a store of its own, so sources that disagree do not stop it."""
+    overriding = (configuration.configured(), _source()) if _internals.is_testing() else ()
+    choice = configuration.of_process(*overriding, of=_SOURCES)
+    return choice.storage if choice.is_named else None
 
 
 def location() -> tuple[str, str]:

@@ -11,6 +11,7 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import connections
 
 from ...._command import main, output, suggestions
+from ...._runtime.errors import InvalidArgumentError
 from ...._silo import environment
 from ... import _settings, _worker
 
@@ -56,7 +57,10 @@ class Command(BaseCommand):
 
     def handle(self, *words: str, **options: Any) -> None:
         """Also serves ``call_command``."""
-        _settings.location()  # Refuses a project without a store.
+        try:
+            _settings.location()  # Refuses a project without a store, or with two.
+        except InvalidArgumentError as error:
+            raise CommandError(error.message) from error
         environment.provide(_settings.variables())
         command, others = _command_in(list(words))
         verbosity = options["verbosity"]
