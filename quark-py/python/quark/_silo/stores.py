@@ -78,7 +78,7 @@ class Location(NamedTuple):
                 _quark.Store(self.url, self.cluster).load("Probe", "-")
                 _fit.add(self)
             except QuarkError as error:
-                if not (error.retryable or isinstance(error, TimeoutError)):
+                if not error.retryable and error.delivered == "no":
                     raise
 
     def __repr__(self) -> str:
