@@ -68,6 +68,8 @@ class Location(NamedTuple):
         with _lock:
             if self not in _open:
                 logging.install()
+                # Only a server asks whether the cluster is named. A test's store does not depend on the settings.
+                is_named = is_named or self.url.startswith(("memory:", "sqlite:"))
                 _open[self] = _OpenStore(self.url, self.cluster if is_named else configuration.if_named(self.cluster))
             return _open[self].jobs()
 
