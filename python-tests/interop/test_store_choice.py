@@ -333,7 +333,10 @@ def test_a_start_is_refused_if_only_a_worker_with_other_settings_runs(option, pr
     with project.workers([[*WORKERS["of_run"], *option]]):
         parts = "jobs.db (QUARK_STORAGE, cluster quark)", option[1].removeprefix("sqlite:")
         assert_all_are_refused(project, ["plain", "awaited", "many"], [], *parts)
-        with project.workers([WORKERS["of_run"]]):
+        (folder := project.folder / "elsewhere").mkdir()
+        elsewhere = Project(folder, project.env["OF_STORE"], project.database)
+        elsewhere.name(["variable"], project.env["QUARK_STORAGE"], None)
+        with elsewhere.workers([WORKERS["of_run"]]):
             assert project.entries(["of_run"], ["plain"]) == {"plain": ["met"]}
 
 
