@@ -74,7 +74,7 @@ class Location(NamedTuple):
             return _open[self].jobs()
 
     def check_redis(self) -> None:
-        """Raises the error of a Redis that would refuse each start, but not of one that is away. One success is enough."""
+        """Raises the error of a Redis that would refuse each start, but not of one that is away. It passes once."""
         if self.url.startswith("redis") and self not in _fit:
             try:
                 _quark.Store(self.url, self.cluster).load("Probe", "-")
@@ -206,7 +206,7 @@ def _of_process(task: str) -> tuple[str, str]:
 
 
 def _compare_with_folder(own: Source, has_silo: bool) -> None:
-    """Refuses a start in a file and a cluster that the worker in this folder does not read, nor any other that is known.
+    """Refuses a start in a file and a cluster that neither the worker in this folder nor another known one reads.
 
     It only warns if there may be workers that it cannot see: those of a server, or those of this process.
     """
