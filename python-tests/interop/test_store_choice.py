@@ -11,7 +11,7 @@ import pytest
 
 import quark
 from command_for_tests import COMMAND, PLAIN, child
-from support import BUILT, LIMIT, ROOT, compiled
+from support import BUILT, LIMIT, ROOT, OwnRedis, compiled
 
 pytestmark = pytest.mark.one_python
 
@@ -284,3 +284,103 @@ def test_a_schema_of_its_own_needs_a_named_cluster(option, project, in_c, databa
 def test_a_role_with_the_name_of_quarks_schema_needs_no_named_cluster(project, database):
     project.name(["variable"], f"{database}?options=-csearch_path%3Dquark,public", None)
     assert project.run(*COMMAND, "jobs", "list").returncode == 0
+
+
+LONE = """
+import app, quark, sys
+for _ in range(2):
+    with {create}(membership=sys.argv[1], actors=[app.Counter]) as silo:
+        print(silo.actor(app.Counter, "ann").add())
+"""
+
+
+@pytest.mark.parametrize("membership", ["memory://lone", "static://"])
+def test_a_silo_that_sees_no_other_process_takes_the_store_only_if_it_asks(membership, project):
+    project.name(["variable"], "sqlite:jobs.db", "shop")
+    for create, counts in (("quark.blocking.Silo", "1\n1\n"), ("quark.blocking.Silo.from_env", "1\n2\n")):
+        assert not (project.folder / "jobs.db").exists()
+        ended = project.run(sys.executable, "-c", LONE.format(create=create), membership)
+        assert ended.stdout == counts, ended.stderr
+
+
+START = "import app; print(app.of_run.start().id)"
+
+
+@pytest.mark.parametrize("option", [("--cluster", "staging"), ("--storage", "sqlite:jobs.db")])
+def test_a_start_between_two_runs_of_the_folders_worker_meets_the_second(option, project):
+    project.name([], None, None)
+    for line in (WORKERS["of_run"], worker := [*WORKERS["of_run"], *option]):
+        with project.workers([line]):
+            pass
+    job = project.run(sys.executable, "-c", START).stdout.strip()
+    assert "1 job of of_run waits" in project.run(*COMMAND, "status").stdout
+    with project.workers([worker]):
+        waited = project.run(sys.executable, "-c", f"import app; print(app.of_run.job({job!r}).result(60))")
+    assert waited.stdout == "met\n", waited.stderr
+
+
+def test_a_start_is_refused_after_the_folders_worker_has_had_a_server(project, postgres_url, cluster_name):
+    project.name([], None, None)
+    for options in ([], ["--storage", postgres_url, "--cluster", cluster_name]):
+        with project.workers([[*WORKERS["of_run"], *options]]):
+            pass
+    assert_all_are_refused(project, ["plain", "many"], [], "the worker in this folder is a server")
+
+
+@pytest.mark.parametrize("option", [("--cluster", "staging"), ("--storage", "sqlite:other.db")])
+def test_a_start_is_refused_if_only_a_worker_with_other_settings_runs(option, project):
+    project.name(["variable"], f"sqlite:{project.folder}/jobs.db", None)
+    with project.workers([[*WORKERS["of_run"], *option]]):
+        parts = "jobs.db (QUARK_STORAGE, cluster quark)", option[1].removeprefix("sqlite:")
+        assert_all_are_refused(project, ["plain", "awaited", "many"], [], *parts)
+        (folder := project.folder / "elsewhere").mkdir()
+        elsewhere = Project(folder, project.env["OF_STORE"], project.database)
+        elsewhere.name(["variable"], project.env["QUARK_STORAGE"], None)
+        with elsewhere.workers([WORKERS["of_run"]]):
+            assert project.entries(["of_run"], ["plain"]) == {"plain": ["met"]}
+
+
+COMMITS = """
+import app, quark
+from django.db import transaction
+
+for start in (app.of_run.start, lambda: quark.start_many([app.of_run.prepare()])):
+    try:
+        with transaction.atomic():
+            transaction.on_commit(lambda: print("committed"))
+            start()
+    except quark.StorageUnavailableError as error:
+        print("unfit" if "appendonly no" in error.message else "away")
+"""
+
+
+def test_django_refuses_an_unfit_redis_before_the_commit_but_not_one_that_is_away(project):
+    with OwnRedis("--appendonly", "no") as server:
+        project.name(["QUARK"], server.url, "shop")
+        assert project.run(sys.executable, "-c", COMMITS).stdout.split() == ["unfit", "unfit"]
+        server.kill()
+        assert project.run(sys.executable, "-c", COMMITS).stdout.split() == ["committed", "away"] * 2
+
+
+DJANGO_TESTS = """
+from django.test import TestCase, TransactionTestCase
+from .tasks import of_django
+
+class Starts:
+    def test_start(self):
+        self.assertEqual(of_django.start().result(), "met")
+
+class RolledBack(Starts, TestCase): ...
+class Committed(Starts, TransactionTestCase): ...
+"""
+
+
+@pytest.mark.parametrize(("variable", "value"), [("QUARK_STORAGE", "sqlite:other.db"), ("QUARK_CLUSTER", "staging")])
+def test_sources_that_disagree_stop_djangos_worker_but_not_its_tests(variable, value, project):
+    project.name(["QUARK"], "sqlite:jobs.db", "production")
+    project.env[variable] = value
+    (project.folder / "shop/tests.py").write_text(DJANGO_TESTS)
+    tested = project.run(sys.executable, "-m", "django", "test", "--noinput")
+    assert tested.returncode == 0 and "Ran 2 tests" in tested.stderr, tested.stderr
+    assert not list(project.folder.glob("*.db"))
+    assert project.run(*WORKERS["of_django"]).stderr.startswith("quark: Django's QUARK names the")
