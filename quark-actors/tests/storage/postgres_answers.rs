@@ -133,10 +133,10 @@ async fn no_missing_or_foreign_answer_passes_for_a_commit_a_missing_state_or_an_
     assert!(commit(&*store, vec![sends]).await[0].is_ok());
     let (commits, size) = (store.commits().unwrap(), PageSize { queues: 9, each: 9, bytes: 999 });
 
-    for statement in ["quark.commit_", "quark.read_actor_", "quark.read_due_"] {
+    for statement in ["quark.commit_", "quark.read_actor(", "quark.read_due("] {
         let run = async |actor| match statement {
             "quark.commit_" => commit(&*store, vec![someone()]).await.remove(0).map(drop),
-            "quark.read_actor_" => store.load(actor).await.map(drop),
+            "quark.read_actor(" => store.load(actor).await.map(drop),
             _ => commits.queues().unwrap().due_messages(actor, SystemTime::now(), size).await.map(drop),
         };
         for damage in [Damage::Foreign, Damage::LosesAllRows, Damage::LosesTheLastRow, Damage::EndsEarly] {

@@ -347,7 +347,8 @@ class SiloBase(Base):
             drain: The time for which a stop waits for running work, also at the end of a ``with`` block (default 10).
             storage: The store for tasks, and for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
                 ``membership`` accepts, ``sqlite:PATH`` for silos on one machine, or a :class:`quark.storage.Store`.
-                By default, it is the store that the process names, unless ``membership`` is ``memory://…``. Without any, or with None, states live in memory:
+                By default, it is the store that the process names, unless ``membership`` is ``memory://…``.
+                Without any, or with None, states live in memory:
                 they move with the actors, but a crash loses them.
             around: A function that takes a :class:`quark.Run` and returns a context manager, which surrounds that run of an actor's
                 code, on its thread or in its task. It sees the exception, but cannot suppress it.

@@ -222,8 +222,9 @@ class Batch:
 
     def _dialog(self, native: _quark.Starts, cluster: Optional[str]) -> Generator[Any, Any, None]:
         """Yields each statement and takes its answer. At last it yields the ids of the jobs."""
-        name, statements, jobs = self.messages[0].cluster_name(cluster), native.statements(), []
-        for starts, trace, position in statements:
+        name = self.messages[0].cluster_name(cluster)
+        jobs: list[str] = []
+        for starts, trace, position in native.statements():
             # The answer has a line for each start with a key.
             answer = yield Statement(_START, (name, starts, *trace, self._max_payload(), position))
             jobs += answer.split("\n") if answer else []
