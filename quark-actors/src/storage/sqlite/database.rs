@@ -6,25 +6,18 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quark_core::{Delivered, Error, ErrorKind, Result};
-use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
+use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
+use super::connection::{FORMAT, LOCK_LIMIT, SCHEMA, connect, is_locked, pause};
 use super::file_system;
 use super::migration::{self, Migrated};
 use super::parts::Parts;
 use crate::storage::identity::{earlier_format, incompatible, unfinished_update};
 use crate::storage::jobs::{Conversion, NewBody};
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
-
-/// The format of the tables.
-pub(super) const FORMAT: u32 = 3;
-pub(super) const SCHEMA: &str = include_str!("schema.sql");
-/// How long an operation waits while other processes write.
-pub(super) const LOCK_LIMIT: Duration = Duration::from_secs(5);
-/// More than the store has.
-const CACHED_STATEMENTS: usize = 128;
 
 /// The location of the database, shared by all its connections.
 pub(super) struct DatabaseFile {
@@ -384,37 +377,10 @@ fn use_log(connection: &Connection) -> Result<(), OpenError> {
     Ok(connection.execute_batch("PRAGMA synchronous = FULL")?)
 }
 
-pub(super) fn connect(path: &Path, may_create: bool) -> rusqlite::Result<Connection> {
-    let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
-    let mut connection = Connection::open_with_flags(path, flags)?;
-    connection.set_prepared_statement_cache_capacity(CACHED_STATEMENTS);
-    let mut began = Instant::now();
-    connection.busy_handler(Some(move |attempts| {
-        if attempts == 0 {
-            began = Instant::now();
-        }
-        pause();
-        began.elapsed() < LOCK_LIMIT
-    }))?;
-    // On macOS, a plain fsync leaves the data in the disk's cache. Other systems ignore this.
-    connection.execute_batch("PRAGMA fullfsync = ON")?;
-    Ok(connection)
-}
-
 /// Counts all tables and indexes, and separately those named `quark_store`.
 fn count_tables(connection: &Connection) -> rusqlite::Result<(u32, u32)> {
     let count = "SELECT count(*), count(*) FILTER (WHERE name = 'quark_store') FROM sqlite_schema";
     connection.query_row(count, (), |row| Ok((row.get(0)?, row.get(1)?)))
-}
-
-/// Sleeps for a random time, so that processes do not try again simultaneously. SQLite's own pauses grow to 100 ms.
-fn pause() {
-    std::thread::sleep(Duration::from_micros(fastrand::u64(300..1_800)));
-}
-
-pub(super) fn is_locked(error: &rusqlite::Error) -> bool {
-    matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked))
 }
 
 /// Describes an error and its remedy.

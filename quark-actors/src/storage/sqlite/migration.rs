@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, Result, TransactionBehavior, params};
 
-use super::database::{FORMAT, LOCK_LIMIT, SCHEMA, connect, is_locked};
+use super::connection::{FORMAT, LOCK_LIMIT, SCHEMA, connect, is_locked};
 use crate::storage::jobs::NewBody;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,5 +1,6 @@
 //! The store in a SQLite file, which several processes on one machine can share.
 
+mod connection;
 mod database;
 mod file_system;
 mod items;

@@ -2,7 +2,7 @@ use rusqlite::StatementStatus;
 
 use super::*;
 use crate::storage::PARTITIONS;
-use crate::storage::sqlite::database::SCHEMA;
+use crate::storage::sqlite::connection::SCHEMA;
 use crate::storage::sqlite::reminders;
 
 fn empty_store() -> Connection {

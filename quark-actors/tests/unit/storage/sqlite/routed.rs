@@ -6,7 +6,7 @@ use rusqlite::{Connection, StatementStatus};
 use super::*;
 use crate::storage::jobs::{JobChange, JobId, JobStart, JobTables as _, NewJob, ReadyQuery};
 use crate::storage::queues::{MessageId, Queue};
-use crate::storage::sqlite::database::SCHEMA;
+use crate::storage::sqlite::connection::SCHEMA;
 use crate::storage::{ActorKey, from_millis};
 
 fn start(jobs: &mut Jobs<'_>, key: &str, due: i64) {
