@@ -7,8 +7,10 @@ import sys
 
 import pytest
 import redis
+import sqlalchemy.orm
 
 import quark
+import quark.sqlalchemy
 from command_for_tests import ENVIRONMENT, child, wrong
 from quark.admin import Admin
 from support import LIMIT, OwnRedis, until
@@ -155,3 +157,11 @@ async def test_a_job_that_the_store_has_lost_is_logged_as_lost(tmp_path, task):
             (tmp_path / "packed").touch()
             worker.wait_for(rf"(?i)error.*{task} is lost.*{job}")
             assert "next worker" not in worker.text and "shipped" not in worker.text
+
+
+def test_a_session_refuses_a_redis_without_a_file_before_its_commit(monkeypatch):
+    with OwnRedis("--appendonly", "no") as server:
+        monkeypatch.setenv("QUARK_STORAGE", server.url)
+        with sqlalchemy.orm.Session(sqlalchemy.create_engine("sqlite://")) as session, session.begin():
+            with pytest.raises(quark.StorageUnavailableError, match="appendonly"):
+                quark.sqlalchemy.start(session, render_page, 1)

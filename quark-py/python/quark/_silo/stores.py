@@ -73,9 +73,12 @@ class Location(NamedTuple):
                 _open[self] = _OpenStore(self.url, self.cluster if is_named else configuration.if_named(self.cluster))
             return _open[self].jobs()
 
+    def is_unchecked_redis(self) -> bool:
+        return self.url.startswith("redis") and self not in _fit
+
     def check_redis(self) -> None:
         """Raises the error of a Redis that would refuse each start, but not of one that is away. It passes once."""
-        if self.url.startswith("redis") and self not in _fit:
+        if self.is_unchecked_redis():
             try:
                 _quark.Store(self.url, self.cluster).load("Probe", "-")
                 _fit.add(self)

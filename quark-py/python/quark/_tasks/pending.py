@@ -55,6 +55,8 @@ class Pending:
                 runner.run([message.job_id])
         else:
             (location := _location(message)).jobs()  # A missing file is refused before the commit.
+            if location.is_unchecked_redis():
+                self._block(location.check_redis)
             self._messages.append((request, location, message))
         self._requests.append(request)
         return message.id
