@@ -102,3 +102,5 @@ pub use types::envelope::{Actor, Envelope, EnvelopeKind, Text};
 pub use types::error::{Delivered, Error, ErrorKind, Result};
 pub use types::health::Health;
 pub use types::names::SiloId;
+#[doc(hidden)]
+pub use types::shaped;

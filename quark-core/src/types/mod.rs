@@ -11,4 +11,6 @@ pub(crate) mod health;
 pub(crate) mod names;
 pub(crate) mod parts_messages;
 pub(crate) mod secrets;
+#[doc(hidden)]
+pub mod shaped;
 pub(crate) mod trace_context;

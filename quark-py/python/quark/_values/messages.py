@@ -15,6 +15,17 @@ class Unfit(ValueError):
         self.text, self.place = text, place
 
 
+class UnfitResult(TypeError):
+    """Code has run to its end, and its result cannot be stored as it is.
+
+    `stored` is the most that can be kept of it. `is_annotated` is true if the result contradicts an annotation.
+    """
+
+    def __init__(self, text: str, stored: bytes = b"", is_annotated: bool = True) -> None:
+        super().__init__(text)
+        self.stored, self.is_annotated = stored, is_annotated
+
+
 def within(step: str, error: Exception) -> Unfit:
     """Returns the error with one more step at the start of its place."""
     unfit = as_unfit(error)
