@@ -41,7 +41,7 @@ pub use self::signal::Signal;
 use crate::api::messages::Enqueuing;
 use crate::api::rust_actors::turn::Turn;
 use crate::base::clock::Clock;
-use crate::base::codec::encode;
+use crate::base::codec::{encode, read};
 use crate::engine::handles::book::{Answer, Cursor, Question, Topic};
 use crate::engine::handles::client::JobClient;
 #[doc(hidden)]
@@ -380,7 +380,7 @@ impl JobHandle {
     /// `INVALID_ARGUMENT`.
     pub async fn result<T: DeserializeOwned>(&self, timeout: Option<Duration>) -> Result<T> {
         let (_, result) = self.encoded_result(timeout).await?;
-        serde_json::from_slice(if result.is_empty() { b"null" } else { &result }).map_err(|error| {
+        read(&result).map_err(|error| {
             Error::new(
                 ErrorKind::Protocol,
                 format!("the result of the job {} is not what is expected: {error}", self.id),

@@ -1,15 +1,19 @@
 //! JSON for the states, arguments and results of Rust actors.
 
+pub(crate) mod arguments;
 mod finite;
+mod shape;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quark_core::{Error, ErrorKind, Result};
+use quark_core::{Error, ErrorKind, Result, shaped};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
 use serde_json::value::{RawValue, to_raw_value};
+
+use self::shape::Shape;
 
 /// The members of an object, as they were written.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
@@ -43,10 +47,41 @@ fn is_default_with_infinity<S: Serialize + Default>(encoded: &[u8]) -> bool {
     finite::check(&default).is_err() && serde_json::to_vec(&default).is_ok_and(|default| default == encoded)
 }
 
+/// Decodes a value, with or without a shape, and ignores the members that `T` lacks. An empty value is null.
+pub(crate) fn read<T: DeserializeOwned>(value: &[u8]) -> serde_json::Result<T> {
+    let (shape, data) = shaped::split(value);
+    if data == b"null"
+        && let Some(reason) = Shape::parse(shape)?.and_then(|shape| shape.unfit)
+    {
+        return Err(serde_json::Error::custom(reason));
+    }
+    serde_json::from_slice(if data.is_empty() { b"null" } else { data })
+}
+
+/// Like [`read`], for a value that code acts on. If it has a shape, a member that `T` lacks does not fit.
+pub(crate) fn read_strictly<T: DeserializeOwned>(value: &[u8]) -> serde_json::Result<T> {
+    let (shape, data) = shaped::split(value);
+    if shape.is_none() || !has_objects(data) {
+        return read(value);
+    }
+    let (mut json, mut ignored) = (serde_json::Deserializer::from_slice(data), Vec::new());
+    let read = serde_ignored::deserialize(&mut json, |path| ignored.push(shape::steps_of(&path)))?;
+    json.end()?;
+    if !ignored.is_empty() {
+        Shape::parse(shape)?.unwrap_or_default().check_ignored(data, &ignored)?;
+    }
+    Ok(read)
+}
+
+/// Also true for a brace within a string, which only costs time.
+fn has_objects(data: &[u8]) -> bool {
+    data.contains(&b'{')
+}
+
 /// Decodes a stored state of any type.
 #[doc(hidden)]
 pub fn decode<S: DeserializeOwned>(stored: &[u8]) -> Result<S> {
-    serde_json::from_slice(stored).map_err(|error| unreadable(&error))
+    read(stored).map_err(|error| unreadable(&error))
 }
 
 /// Decodes a stored state. Fields that it lacks get their values from the default state.
@@ -59,6 +94,7 @@ pub(crate) fn with_defaults<S>(stored: &[u8]) -> Result<(S, Cow<'_, [u8]>)>
 where
     S: Serialize + DeserializeOwned + Default,
 {
+    let stored = shaped::data(stored);
     let mut json = Cow::Borrowed(stored);
     loop {
         let error = match serde_json::from_slice(&json) {

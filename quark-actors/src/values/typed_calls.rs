@@ -9,7 +9,7 @@ use quark_core::{Call, Caller, Error, ErrorKind, PartStream, Result, Text};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::base::codec::encode;
+use crate::base::codec::{encode, read};
 
 /// The name of the encoding in the envelope.
 pub(crate) const JSON: &str = "json";
@@ -88,9 +88,7 @@ impl ActorRef {
         if let Some(timeout) = self.timeout {
             call = call.timeout(timeout);
         }
-        let reply = call.await?;
-        let reply = if reply.is_empty() { b"null" } else { &*reply };
-        serde_json::from_slice(reply).map_err(|error| {
+        read(&call.await?).map_err(|error| {
             let message =
                 format!("{}.{method}: the result is not what is expected: {error}", self.actor_type);
             Error::new(ErrorKind::Protocol, message)
@@ -141,7 +139,7 @@ impl<T: DeserializeOwned> Parts<T> {
     /// Those of any call; `PROTOCOL` if a part cannot be decoded as `T`.
     pub async fn next(&mut self) -> Result<Option<T>> {
         let Some(part) = self.stream.next().await? else { return Ok(None) };
-        serde_json::from_slice(&part).map(Some).map_err(|error| {
+        read(&part).map(Some).map_err(|error| {
             Error::new(
                 ErrorKind::Protocol,
                 format!("{}: a part is not what is expected: {error}", self.method),

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::base::codec::encode;
+use crate::base::codec::{encode, read};
 use crate::host::Pending;
 use crate::values::collection_rows::Item;
 use crate::values::typed_calls::JSON;
@@ -59,7 +59,7 @@ impl<T> Values<T> {
     where
         T: DeserializeOwned,
     {
-        self.decode_with(item, |data| serde_json::from_slice(data).map_err(|error| self.unreadable(&error)))
+        self.decode_with(item, |data| read(data).map_err(|error| self.unreadable(&error)))
     }
 
     pub(super) async fn decode_all(self, items: Pending) -> Result<Vec<T>>
@@ -74,7 +74,7 @@ impl<T> Values<T> {
         if item.schema == self.schema {
             return current(&item.data);
         }
-        let old = serde_json::from_slice(&item.data).map_err(|error| self.unreadable(&error))?;
+        let old = read(&item.data).map_err(|error| self.unreadable(&error))?;
         (self.upgrade)(item.schema, old).ok_or_else(|| {
             self.unreadable(&format!(
                 "it has the schema {}, not {}, and no upgrade converts it",

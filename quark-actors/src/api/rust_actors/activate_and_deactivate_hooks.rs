@@ -106,7 +106,7 @@ fn has_fresh_default<A: Actor>(
         Some(stored) if stored.schema == shared.schema && stored.data.len() == encoded.len() => return false,
         stored => shared.read(actor, stored).and_then(|state| unknown.encode(&state)),
     };
-    let unordered = |encoded: &[u8]| serde_json::from_slice(encoded).ok().map(unordered);
+    let unordered = |encoded: &[u8]| crate::base::codec::read(encoded).ok().map(unordered);
     again.is_ok_and(|again| again != *encoded && unordered(&again) != unordered(encoded))
 }
 

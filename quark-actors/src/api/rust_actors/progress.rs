@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::interleaved_methods::Beside;
-use crate::base::codec::encode;
+use crate::base::codec::{encode, read};
 use crate::host::CurrentJob;
 
 impl<S> Beside<S> {
@@ -26,7 +26,7 @@ impl<S> Beside<S> {
         let misfit = |error| {
             Error::new(ErrorKind::InvalidArgument, format!("the progress does not fit its type: {error}"))
         };
-        self.run_of_job()?.progress().map(|json| serde_json::from_slice(&json).map_err(misfit)).transpose()
+        self.run_of_job()?.progress().map(|json| read(&json).map_err(misfit)).transpose()
     }
 
     fn run_of_job(&self) -> Result<CurrentJob> {

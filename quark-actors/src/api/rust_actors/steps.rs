@@ -16,7 +16,7 @@ use super::job_steps::JobSteps;
 use super::job_wakers::{is_in_branch, uncounted};
 use super::method_errors::panicked;
 use super::turn::Turn;
-use crate::base::codec::encode;
+use crate::base::codec::{encode, read_strictly};
 use crate::host::{self, Command, IfPast, Next, Report, StepKind, StepPlan, Steps};
 use crate::values::letter::Letter;
 use crate::values::limit::Limit;
@@ -301,7 +301,7 @@ fn stored<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes> {
 fn decode<T: DeserializeOwned>(step: &host::Step, value: &[u8]) -> Result<T> {
     // Who asks for `()` wants no result, whatever the method has replied.
     let is_unwanted = std::any::type_name::<T>() == "()";
-    serde_json::from_slice(if value.is_empty() || is_unwanted { b"null" } else { value }).map_err(|error| {
+    read_strictly(if is_unwanted { b"null" } else { value }).map_err(|error| {
         let message =
             format!("the stored result of the step {:?} does not fit its type: {error}", step.name());
         Error::new(ErrorKind::InvalidArgument, message)

@@ -17,6 +17,7 @@ pub(crate) struct UnknownFields(Option<Arc<Fields>>);
 impl UnknownFields {
     /// Returns the fields of `stored` that were ignored when it was decoded into `state`.
     pub(crate) fn of<S: Serialize + DeserializeOwned + Default>(stored: &[u8], state: &S) -> Self {
+        let stored = quark_core::shaped::data(stored);
         let Ok(known) = serde_json::to_vec(state) else { return Self::default() };
         if known == stored {
             return Self::default();
