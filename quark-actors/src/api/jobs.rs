@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::host::{self, CallKey, RequestScope};
-use quark_core::{Actor, BoxFuture, Caller, Error, ErrorKind, Result, Text};
+use quark_core::{Actor, BoxFuture, Caller, Error, ErrorKind, Result, Text, shaped};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -390,6 +390,14 @@ impl JobHandle {
 
     /// Same as [`result`](Self::result), with the name of its encoding.
     pub async fn encoded_result(&self, timeout: Option<Duration>) -> Result<(String, Bytes)> {
+        let (encoding, result) = self.shaped_result(timeout).await?;
+        let result = shaped::into_data_in(&encoding, result);
+        Ok((encoding, result))
+    }
+
+    /// The same with the result's [shape](shaped), for a reader that decodes it by its type. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn shaped_result(&self, timeout: Option<Duration>) -> Result<(String, Bytes)> {
         self.check_may_wait().await?;
         let is_known = self.started.is_some_and(|started| started.elapsed() < JUST_STARTED);
         let job = self.jobs.client.outcome(&self.id, is_known, timeout).await?;
@@ -432,7 +440,9 @@ impl JobHandle {
             Err(error) if error.kind() == ErrorKind::PayloadTooLarge => self.record().await?,
             answer => answer?.jobs.pop().unwrap_or_default(),
         };
-        Ok((JobInfo::of(&job), job.has_arguments.then_some((job.body.encoding, job.body.arguments))))
+        let info = JobInfo::of(&job);
+        let arguments = shaped::into_data_in(&job.body.encoding, job.body.arguments);
+        Ok((info, job.has_arguments.then_some((job.body.encoding, arguments))))
     }
 
     /// Returns the steps and waits that the job has stored, in the order of their first entries.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quark_core::host::{self, CallKey};
 use quark_core::metrics::{JobTrouble, MetricSet, WorkerLoad};
-use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, Text};
+use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, Text, shaped};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -256,6 +256,10 @@ impl<H: Host> Handler for ActorType<H> {
             || methods.iter().any(|(name, _)| name == method)
             || context.operations().is_job(method)
             || self.0.runner().host().private_methods().contains(&method)
+    }
+
+    fn reads_shapes(&self) -> bool {
+        shaped::is_possible_in(&self.0.context().options().encoding)
     }
 
     fn live_actors(&self) -> Option<usize> {

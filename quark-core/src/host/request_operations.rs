@@ -64,6 +64,11 @@ pub fn local_request(
     caller.0.local_request(envelope, Box::new(on_error))
 }
 
+/// Removes the [shape](crate::shaped) from the arguments of a typed actor, for code that takes them as bytes.
+pub fn drop_shape(request: &mut crate::Request) {
+    request.drop_shape();
+}
+
 /// Ends a [`local_request`] that is no longer wanted, without a trace in the metrics.
 #[doc(hidden)]
 pub fn withdraw(request: &mut crate::Request) {
@@ -224,12 +229,12 @@ pub fn parts_of(request: &crate::Request) -> Option<crate::PartSender> {
 /// Returns the number of parts sent so far, and whether the sender waits for its caller; `None` once the answer has ended.
 #[must_use]
 pub fn parts_progress(parts: &crate::PartSender) -> Option<(u64, bool)> {
-    parts.0.progress()
+    parts.answer.progress()
 }
 
 /// Ends an answer with an error after the parts that were sent. To its handler, the caller has stopped reading.
 pub fn interrupt_parts(parts: &crate::PartSender, error: crate::Error) {
-    parts.0.fail(error);
+    parts.answer.fail(error);
 }
 
 /// Returns a copy of a request to give to the method, for a host that must see the answer before the caller does. The copy's

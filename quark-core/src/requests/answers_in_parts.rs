@@ -22,6 +22,7 @@ use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 use crate::types::parts_messages::{PartBatch, StreamOpened, StreamRequest, decode, encode};
+use crate::types::shaped;
 
 /// The actor type of the requests below. The actor id is not used.
 pub(crate) const TYPE: &str = crate::types::names::PARTS_TYPE;
@@ -428,7 +429,11 @@ impl ReplySink for AnswerInParts {
 
 /// Sends the parts of an answer, from any thread. Replying to the request, or failing it, ends the stream.
 #[derive(Clone)]
-pub struct PartSender(pub(crate) Arc<AnswerInParts>);
+pub struct PartSender {
+    pub(crate) answer: Arc<AnswerInParts>,
+    /// The caller expects no [shapes](shaped).
+    pub(super) hides_shapes: bool,
+}
 
 impl PartSender {
     /// Sends a part without waiting. Returns false if the caller reads more slowly than the handler sends: await
@@ -437,7 +442,8 @@ impl PartSender {
     /// # Errors
     /// `CANCELLED` if the caller has stopped reading; `PAYLOAD_TOO_LARGE`; `INVALID_ARGUMENT` after the reply.
     pub fn push(&self, part: impl Into<Bytes>) -> Result<bool> {
-        self.0.push(part.into())
+        let part = part.into();
+        self.answer.push(if self.hides_shapes { shaped::into_data(part) } else { part })
     }
 
     /// Waits until the caller has read enough of the earlier parts.
@@ -445,10 +451,10 @@ impl PartSender {
     /// # Errors
     /// `CANCELLED` if the caller has stopped reading.
     pub async fn writable(&self) -> Result<()> {
-        let mut changes = self.0.changed.subscribe();
+        let mut changes = self.answer.changed.subscribe();
         loop {
             {
-                let state = self.0.lock();
+                let state = self.answer.lock();
                 if state.is_closed {
                     return Err(closed());
                 }
@@ -473,6 +479,6 @@ impl PartSender {
 
     /// Completes when the caller has stopped reading.
     pub async fn closed(&self) {
-        self.0.closed().await;
+        self.answer.closed().await;
     }
 }

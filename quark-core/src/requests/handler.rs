@@ -70,6 +70,13 @@ pub trait Handler: Send + Sync + 'static {
         true
     }
 
+    /// Returns true if it decodes values by their types. Any other handler gets its requests without their
+    /// [shapes](crate::shaped). Not a stable interface.
+    #[doc(hidden)]
+    fn reads_shapes(&self) -> bool {
+        false
+    }
+
     /// Finds out all that concerns an actor, live or not, as a JSON object. Its members `state`, `stacks` and `error`, at any
     /// depth, may hold the program's values. Not a stable interface.
     #[doc(hidden)]

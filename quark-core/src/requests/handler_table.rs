@@ -44,12 +44,17 @@ pub(crate) struct HandlerTable {
 pub(crate) struct HandlerEntry {
     pub(crate) handler: Arc<dyn Handler>,
     pub(crate) activity: Arc<HandlerActivity>,
+    pub(super) reads_shapes: bool,
 }
 
 impl HandlerTable {
     pub(super) fn new(handlers: Handlers, metrics: &Arc<SiloMetrics>) -> Self {
         let activity = || Arc::new(HandlerActivity::new(metrics.clone()));
-        let entry = |handler| HandlerEntry { handler, activity: activity() };
+        let entry = |handler: Arc<dyn Handler>| HandlerEntry {
+            reads_shapes: handler.reads_shapes(),
+            handler,
+            activity: activity(),
+        };
         let by_type = handlers.by_type.into_iter().map(|(name, handler)| (name, entry(handler))).collect();
         Self { by_type, catch_all: handlers.catch_all.map(entry) }
     }

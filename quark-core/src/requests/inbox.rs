@@ -160,6 +160,7 @@ impl Inbox {
                 )
             })?;
         request.set_admission(admission, &*entry.handler);
+        request.settle_shapes(entry.reads_shapes);
         request.accept_parts(&self.parts);
         Ok(entry)
     }

@@ -22,6 +22,7 @@ use crate::types::envelope::{Envelope, Text};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 use crate::types::parts_messages::WANTS_PARTS;
+use crate::types::shaped;
 
 /// A received request.
 ///
@@ -46,6 +47,8 @@ struct RequestState {
     queued: bool,
     /// True once the method has returned, although the answer may come later.
     has_returned: bool,
+    /// True if the handler writes shapes, and the caller has sent none, so that it would not expect one.
+    hides_shapes: bool,
     /// Set while an actor's method handles the request.
     method_run: Option<Arc<MethodRun>>,
     /// True if a callback for abandonment was registered.
@@ -76,6 +79,7 @@ impl Request {
             answered: false,
             queued: false,
             has_returned: false,
+            hides_shapes: false,
             method_run: None,
             watched: AtomicBool::new(false),
             admission: None,
@@ -86,6 +90,21 @@ impl Request {
     pub(crate) fn with_origin(mut self, origin: SiloId) -> Self {
         self.0.origin = Some(Box::new(origin));
         self
+    }
+
+    /// Keeps a shape from whichever of handler and caller does not read it.
+    #[inline]
+    pub(crate) fn settle_shapes(&mut self, handler_reads_them: bool) {
+        if handler_reads_them {
+            self.0.hides_shapes = shaped::split(self.payload()).0.is_none();
+        } else {
+            self.0.envelope.take_shape();
+        }
+    }
+
+    /// Removes the shape from the arguments of a typed actor.
+    pub(crate) fn drop_shape(&mut self) {
+        self.0.envelope.payload = shaped::into_data(std::mem::take(&mut self.0.envelope.payload));
     }
 
     /// Lets the handler answer in parts, if the caller reads them. The call's deadline applies only to the first part.
@@ -124,7 +143,12 @@ impl Request {
     }
 
     pub(crate) fn part_sender(&self) -> Option<PartSender> {
-        self.0.reply_route.sink.clone().in_parts().map(PartSender)
+        self.0
+            .reply_route
+            .sink
+            .clone()
+            .in_parts()
+            .map(|answer| PartSender { answer, hides_shapes: self.0.hides_shapes })
     }
 
     /// Returns a second way to answer, unless no answer is awaited.
@@ -379,7 +403,8 @@ impl Request {
     /// # Errors
     /// `INVALID_ARGUMENT` if the request was answered before. `PAYLOAD_TOO_LARGE`, which the caller gets too.
     pub fn reply(&mut self, payload: impl Into<Bytes>) -> Result<()> {
-        self.answer(Ok(payload.into()))
+        let payload = payload.into();
+        self.answer(Ok(if self.0.hides_shapes { shaped::into_data(payload) } else { payload }))
     }
 
     /// Fails the call with `HANDLER_FAILED` and this message. For a one-way request, it is logged and counted instead.

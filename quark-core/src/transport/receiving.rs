@@ -237,6 +237,7 @@ impl LinkReader<'_> {
                 Err(length) => refusal = Some(payload_too_large("payload", length as usize, limit)),
             }
         }
+        envelope.put_shape_back();
         if self.is_outdated {
             self.link.check_unread_limit()?;
             refusal =

@@ -10,6 +10,7 @@ use compact_str::CompactString;
 
 use crate::types::error::{Delivered, Error, ErrorKind, Result, truncated};
 use crate::types::names::SiloId;
+use crate::types::shaped;
 
 /// A string in an envelope; short ones are stored inline, without allocation.
 pub type Text = CompactString;
@@ -109,6 +110,8 @@ pub struct Envelope {
     /// Payload bytes that the link transferred in separate parts before this message. For an oversized message from a
     /// plain peer: its length before it was truncated.
     pub(crate) parts_bytes: u64,
+    /// The shape of the payload, while it travels beside it; see [`set_shape_aside`](Self::set_shape_aside).
+    pub(crate) shape: Option<Box<Bytes>>,
 }
 
 impl Envelope {
@@ -157,6 +160,32 @@ impl Envelope {
     pub fn one_way(mut self) -> Self {
         self.one_way = true;
         self
+    }
+
+    /// Removes the shape from the payload, and returns it. A request that names no encoding consists of the caller's own bytes.
+    #[inline]
+    pub(crate) fn take_shape(&mut self) -> Option<Bytes> {
+        let shape = shaped::split(&self.payload).0?;
+        let encoding = self.encoding.split(';').next().filter(|encoding| !encoding.is_empty())?;
+        let shape = shaped::is_possible_in(encoding).then(|| self.payload.slice_ref(shape))?;
+        self.payload = shaped::into_data(std::mem::take(&mut self.payload));
+        Some(shape)
+    }
+
+    /// Moves the shape into a field that plain gRPC peers ignore. Waiting to learn the peer's kind instead would delay the first call
+    /// of a plain one, which may send nothing before its first answer.
+    pub(crate) fn set_shape_aside(&mut self) {
+        if let Some(shape) = self.take_shape() {
+            self.shape = Some(Box::new(shape));
+        }
+    }
+
+    /// Undoes [`set_shape_aside`](Self::set_shape_aside).
+    #[inline]
+    pub(crate) fn put_shape_back(&mut self) {
+        if let Some(shape) = self.shape.take() {
+            self.payload = shaped::join(&shape, &self.payload);
+        }
     }
 
     /// Converts this request into the response that returns it to its caller.
@@ -211,6 +240,7 @@ impl Envelope {
         self.view_version = 0;
         self.anywhere = false;
         self.parts_bytes = 0;
+        self.shape = None;
         self.error_message.clear();
         self.error_code = 0;
         self.delivered = None;
@@ -342,6 +372,7 @@ mod tests {
             anywhere: true,
             retryable: true,
             parts_bytes: 5,
+            shape: Some(Box::new(Bytes::from_static(b"{}"))),
             ..request
         };
         for (expected, result) in
@@ -350,6 +381,21 @@ mod tests {
             let response =
                 Envelope { timestamp: expected.timestamp, ..request.clone().into_response(result) };
             assert_eq!(response, expected);
+        }
+    }
+
+    #[test]
+    fn only_a_request_that_names_a_typed_encoding_has_a_shape() {
+        let value = shaped::join(b"{}", b"[1]");
+        for (encoding, sent) in
+            [("json", &b"[1]"[..]), ("json;parts", b"[1]"), ("raw", &value), (";parts", &value)]
+        {
+            let mut request =
+                Envelope { encoding: encoding.into(), ..Envelope::request("T", "1", "m", value.clone()) };
+            request.set_shape_aside();
+            assert_eq!(request.payload, sent);
+            request.put_shape_back();
+            assert_eq!(request.payload, value);
         }
     }
 

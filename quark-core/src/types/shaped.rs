@@ -34,6 +34,24 @@ pub fn into_data(mut value: Bytes) -> Bytes {
     value
 }
 
+/// Returns false for the encoding `raw`, whose values are the program's own bytes, whatever they begin with.
+#[must_use]
+pub fn is_possible_in(encoding: &str) -> bool {
+    encoding != "raw"
+}
+
+/// Like [`data`], for a value whose encoding may be `raw`.
+#[must_use]
+pub fn data_in<'a>(encoding: &str, value: &'a [u8]) -> &'a [u8] {
+    if is_possible_in(encoding) { data(value) } else { value }
+}
+
+/// Like [`data_in`], without a copy.
+#[must_use]
+pub fn into_data_in(encoding: &str, value: Bytes) -> Bytes {
+    if is_possible_in(encoding) { into_data(value) } else { value }
+}
+
 /// Returns a value that has this shape and this encoding.
 #[must_use]
 pub fn join(shape: &[u8], data: &[u8]) -> Bytes {

@@ -9,7 +9,7 @@ use quark_actors::host::{
     Failure, Host, HostAssignment, LateClaims, Settings, TASK_METHOD, TaskSettings, TaskThreads, Work,
 };
 use quark_actors::messages::OperationOptions;
-use quark_core::{Error, ErrorKind, Result, host};
+use quark_core::{Error, ErrorKind, Result, host, shaped};
 use serde_json::value::RawValue;
 
 use crate::actors::actor_callback_types::quark_actor_functions_t;
@@ -63,6 +63,9 @@ pub(crate) struct ActorHost {
     user_data: UserDataPointer,
     /// The schema version of the state.
     pub(crate) schema: u32,
+    /// Other languages may have written the type's values with shapes, which the program does not expect.
+    pub(crate) hides_shapes: bool,
+    pub(crate) is_raw: bool,
     callbacks: Arc<CallbackHost>,
     executor: CallbackExecutor,
     /// For jobs, which may block for hours and must leave threads to the turns.
@@ -97,10 +100,13 @@ impl ActorHost {
     fn without_jobs(callbacks: &Arc<CallbackHost>, actors: &ActorSettings, silo: OwnSilo) -> Self {
         let ActorSettings { functions, data, settings } = actors;
         callbacks.keep(data.clone());
+        let is_raw = !shaped::is_possible_in(&settings.options.encoding);
         Self {
             functions: *functions,
             user_data: UserDataPointer(data.pointer()),
             schema: settings.options.schema,
+            hides_shapes: !is_raw,
+            is_raw,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
             job_executors: None,
@@ -113,6 +119,16 @@ impl ActorHost {
 
     pub(crate) fn callbacks(&self) -> &Arc<CallbackHost> {
         &self.callbacks
+    }
+
+    /// Returns a value of the type as the program gets it.
+    pub(crate) fn shown<'a>(&self, value: &'a [u8]) -> &'a [u8] {
+        if self.hides_shapes { shaped::data(value) } else { value }
+    }
+
+    /// Like [`shown`](Self::shown), for bytes that the program is to own.
+    pub(crate) fn given(&self, value: Bytes) -> Bytes {
+        if self.hides_shapes { shaped::into_data(value) } else { value }
     }
 
     /// Returns where the code of jobs runs.
@@ -140,7 +156,7 @@ impl ActorHost {
     pub(crate) fn result_of(&self, reply: &Bytes) -> Result<Bytes> {
         if self.task_pool.is_some()
             && !reply.is_empty()
-            && let Err(error) = serde_json::from_slice::<&RawValue>(reply)
+            && let Err(error) = serde_json::from_slice::<&RawValue>(shaped::data(reply))
         {
             return Err(Error::new(
                 ErrorKind::HandlerFailed,

@@ -217,7 +217,7 @@ unsafe fn take_all(
     let values = level.returning(level.block_on(all(begin_all(&level, plans)?)))?;
     for (place, value) in values.into_iter().enumerate().filter(|_| !results.is_null()) {
         // SAFETY: required of the caller.
-        unsafe { Out::new(results.add(place), "results") }?.give(quark_bytes_t(value));
+        unsafe { Out::new(results.add(place), "results") }?.give(level.given(value));
     }
     Ok(())
 }
@@ -249,7 +249,7 @@ pub unsafe extern "C" fn quark_turn_first_step(
                 winner.set(place);
             }
             if let Some(result) = Out::optional(result) {
-                result.give(quark_bytes_t(value));
+                result.give(level.given(value));
             }
             Ok(())
         })

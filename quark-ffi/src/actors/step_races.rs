@@ -77,7 +77,7 @@ pub unsafe extern "C" fn quark_turn_race(
                 winner.set(position);
             }
             if let Some(result) = Out::optional(result) {
-                result.give(quark_bytes_t(value));
+                result.give(level.given(value));
             }
             Ok(())
         })

@@ -116,14 +116,17 @@ impl quark_turn_t {
 
     /// Takes the work of a job; `None` if there is none.
     pub(crate) fn new(mut job: HostAssignment<ActorHost>) -> Option<Box<Self>> {
+        let hides_shapes = job.host().hides_shapes;
+        let of_request = |mut request, interleaved| {
+            if hides_shapes {
+                quark_core::host::drop_shape(&mut request);
+            }
+            TurnKind::Request { request: quark_request_t::new(request), interleaved }
+        };
         let kind = match job.take_work()? {
             Work::Start => TurnKind::Start,
-            Work::Turn(request) => {
-                TurnKind::Request { request: quark_request_t::new(request), interleaved: false }
-            }
-            Work::Interleaved(request) => {
-                TurnKind::Request { request: quark_request_t::new(request), interleaved: true }
-            }
+            Work::Turn(request) => of_request(request, false),
+            Work::Interleaved(request) => of_request(request, true),
             Work::Timer(method) => TurnKind::Timer(method),
             Work::End(reason) => TurnKind::End(crate::actors::actor_callback_types::end_reason(reason)),
             Work::Granted(ticket) => TurnKind::Granted(Box::new(ticket)),
@@ -338,7 +341,7 @@ pub unsafe extern "C" fn quark_turn_state(
             let (data, version) =
                 set.or_else(|| turn.stored().map(|stored| (&stored.data, stored.schema)))?;
             if let Some(out) = Out::optional(state) {
-                out.set(quark_bytes_view_t::of(data));
+                out.set(quark_bytes_view_t::of(turn.job.host().shown(data)));
             }
             if let Some(out) = Out::optional(schema) {
                 out.set(version);

@@ -50,12 +50,13 @@ pub(crate) unsafe fn read<'a>(
 
 fn begin(turn: &quark_turn_t, command: Command<'_>) -> Reading {
     let start = if let Command::Read(_, start, _) = command { start } else { None };
-    let reply = turn.door.ask(command);
+    let (reply, hides_shapes) = (turn.door.ask(command), turn.job.host().hides_shapes);
     Box::pin(async move {
-        Ok(match (reply.await?, start) {
+        let items = match (reply.await?, start) {
             (Reply::Pairs(pairs), _) => quark_items_t::new(pairs),
             (entries, Some(start)) => quark_items_t::new((start..=u64::MAX).zip(Vec::<Item>::from(entries))),
             (values, None) => quark_items_t::of_values(Vec::<Item>::from(values)),
-        })
+        };
+        Ok(items.hiding_shapes(hides_shapes))
     })
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quark_actors::host::{HostAssignment, Next, Report, Step, StepKind, Steps, is_refusal};
 use quark_actors::messages::Operation;
 use quark_core::host::{self, RequestScope, RetryAdvice};
-use quark_core::{BoxFuture, Error, ErrorKind, Result};
+use quark_core::{BoxFuture, Error, ErrorKind, Result, shaped};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::actors::actor_host::ActorHost;
@@ -36,11 +36,13 @@ pub(crate) struct Attempt {
     pub(crate) operation: Operation,
     name: Arc<LazyCString>,
     undo: Option<Undo>,
+    hides_shapes: bool,
 }
 
 impl Attempt {
     /// Gives the step the undo for its result, if it has one.
     pub(crate) fn give_undo(&self, result: &[u8]) -> Result<()> {
+        let result = if self.hides_shapes { shaped::data(result) } else { result };
         let letter = self
             .undo
             .as_ref()
@@ -193,6 +195,11 @@ impl Level {
         self.job.host().callbacks().wait_for_step(waiter)
     }
 
+    /// Returns the result of a step for the program.
+    pub(super) fn given(&self, value: Bytes) -> quark_bytes_t {
+        quark_bytes_t(self.job.host().given(value))
+    }
+
     fn take(&self, step: Option<Box<quark_step_t>>) -> Result<Bytes> {
         let (step, mut report) = (self.begin(step)?, nothing());
         loop {
@@ -249,11 +256,15 @@ impl OpenStep {
             operation: self.step.operation(),
             name: Arc::default(),
             undo: self.undo.clone(),
+            hides_shapes: self.job.host().hides_shapes,
         };
-        if let Next::Convert(_, result) = next {
+        if let Next::Convert(encoding, result) = next {
+            // Nothing removes a shape from the stored steps of a type of plain bytes.
+            let host = self.job.host();
+            let result = if host.is_raw { shaped::into_data_in(&encoding, result) } else { result };
             if let Action::Check(fits, user_data) = self.action {
                 // SAFETY: quark.h requires a function that may be called with this data.
-                if !unsafe { fits(user_data.0, quark_bytes_view_t::of(&result)) } {
+                if !unsafe { fits(user_data.0, quark_bytes_view_t::of(host.shown(&result))) } {
                     self.step.note_misfit();
                 }
             }
@@ -325,7 +336,7 @@ async fn take_with_callback(step: OpenStep, completion: CallCompletion) {
         let (step, mut report) = (Arc::new(step), Report::Nothing);
         loop {
             match step.step.next(report).await? {
-                Next::Done(value) => return Ok(value),
+                Next::Done(value) => return Ok(step.job.host().given(value)),
                 next => report = step.attempt_beside(next, || true).await?,
             }
         }
@@ -375,7 +386,7 @@ pub unsafe extern "C" fn quark_turn_step(
             let level = Level::of(turn, Waiting::Blocking)?;
             let value = level.returning(level.take(step))?;
             if let Some(result) = Out::optional(result) {
-                result.give(quark_bytes_t(value));
+                result.give(level.given(value));
             }
             Ok(())
         })

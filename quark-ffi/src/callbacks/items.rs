@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quark_actors::collections::log_begins;
 use quark_actors::host::{Item, MapKey};
-use quark_core::{BoxFuture, Error, ErrorKind, Result, Text, host};
+use quark_core::{BoxFuture, Error, ErrorKind, Result, Text, host, shaped};
 
 use crate::base::boundary;
 use crate::base::byte_buffers::quark_bytes_view_t;
@@ -110,7 +110,16 @@ impl quark_items_t {
     }
 
     pub(crate) fn with_encoding(self, encoding: &str) -> Self {
-        Self { encoding: c_string(encoding), ..self }
+        Self { encoding: c_string(encoding), ..self.hiding_shapes(shaped::is_possible_in(encoding)) }
+    }
+
+    pub(crate) fn hiding_shapes(mut self, hides: bool) -> Self {
+        if hides {
+            for (item, data, _) in &mut self.rows {
+                item.value = quark_bytes_view_t::of(shaped::data(data));
+            }
+        }
+        self
     }
 }
 

@@ -322,7 +322,7 @@ impl JobHandle {
         timeout: &Bound<'py, PyAny>,
     ) -> Reply<'py> {
         let (job, timeout) = (self.0.clone(), args::timeout("timeout", timeout)?);
-        ask(py, bridge, async move { job.encoded_result(timeout).await }, |py, (encoding, result)| {
+        ask(py, bridge, async move { job.shaped_result(timeout).await }, |py, (encoding, result)| {
             (encoding, PyBytes::new(py, &result)).into_py_any(py)
         })
     }

@@ -8,7 +8,7 @@ use pyo3::types::PyBytes;
 use quark_actors::catalog::{self, Filter, Selected};
 use quark_actors::jobs::JobId;
 use quark_actors::storage::ActorKey;
-use quark_core::Result;
+use quark_core::{Result, shaped};
 
 use crate::actors::jobs::{job_row, open_for_program};
 use crate::base::errors::OrRaise as _;
@@ -129,7 +129,10 @@ impl Admin {
         let found = self.run(py, |admin| async move { admin.arguments(&jobs).await })?.into_iter();
         Ok(found
             .map(Option::unwrap_or_default)
-            .map(|(encoding, data)| (encoding, PyBytes::new(py, &data)))
+            .map(|(encoding, data)| {
+                let data = PyBytes::new(py, shaped::data_in(&encoding, &data));
+                (encoding, data)
+            })
             .collect())
     }
 
@@ -232,7 +235,8 @@ impl Selection {
         let selection = self.0.clone();
         let page = Store::run(py, async move { selection.lock().await.next().await })?;
         let row = |Selected { job, retries, cause, is_undone, number, arguments: (encoding, arguments) }| {
-            Ok((job_row(py, job)?, retries, cause, is_undone, number, encoding, PyBytes::new(py, &arguments)))
+            let arguments = PyBytes::new(py, shaped::data_in(&encoding, &arguments));
+            Ok((job_row(py, job)?, retries, cause, is_undone, number, encoding, arguments))
         };
         page.map(|page| page.into_iter().map(row).collect()).transpose()
     }

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use quark_core::{ErrorKind, Result};
+use quark_core::{ErrorKind, Result, shaped};
 
 use crate::api::jobs::{JobId, JobInfo, Jobs, StepInfo};
 use crate::engine::jobs::{lines, reads, retries};
@@ -80,8 +80,8 @@ impl Story {
             unsettled_steps,
             job: info,
             encoding: body.encoding.clone(),
-            arguments: body.arguments.clone(),
-            result: record.outcome().unwrap_or_default(),
+            arguments: shaped::into_data_in(&body.encoding, body.arguments.clone()),
+            result: shaped::into_data_in(&body.encoding, record.outcome().unwrap_or_default()),
             obstacle,
             is_too_old: needs_force,
         })

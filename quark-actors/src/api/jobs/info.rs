@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use prost::Message as _;
-use quark_core::{Error, Result};
+use quark_core::{Error, Result, shaped};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -227,7 +227,7 @@ impl StepInfo {
             first_failure: attempt.and_then(|attempt| attempt.failures().first_failure).map(seconds),
             limit: asked.map(|(asked, _)| asked.limits().collect::<Vec<_>>().join(", ")),
             undo: outcome.and_then(Entry::undo).map(|undo| (undo.to(), undo.body.method.clone())),
-            result: result.and_then(Result::ok),
+            result: result.and_then(Result::ok).map(shaped::into_data),
             encoding: if matches!(&*job.body.encoding, "raw" | "") || entries.winner(path).is_some() {
                 "json".to_owned()
             } else {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quark_core::host::CallKey;
-use quark_core::{Error, ErrorKind, Result};
+use quark_core::{Error, ErrorKind, Result, shaped};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
@@ -49,7 +49,7 @@ impl Signal {
                 format!("the value of the signal {name:?} has {} bytes, the limit is {limit}", value.len());
             return Err(Error::new(ErrorKind::PayloadTooLarge, message));
         }
-        serde_json::from_slice::<IgnoredAny>(&value).map(drop).map_err(|error| {
+        serde_json::from_slice::<IgnoredAny>(shaped::data(&value)).map(drop).map_err(|error| {
             Error::new(
                 ErrorKind::InvalidArgument,
                 format!("the value of the signal {name:?} is not JSON: {error}"),

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, try_join_all};
-use quark_core::{Result, Text};
+use quark_core::{Result, Text, shaped};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -125,6 +125,7 @@ impl Stored {
 }
 
 fn text_of(encoding: &str, state: &Bytes) -> Option<String> {
+    let state = shaped::data(state);
     let beginning = String::from_utf8_lossy(&state[..state.len().min(MAX_STATE)]);
     (encoding == "json").then(|| format!("{beginning}{}", if state.len() > MAX_STATE { " …" } else { "" }))
 }

@@ -1,6 +1,6 @@
 //! An [`Actor`] at one moment, as inspection tools show it. All times are seconds.
 
-use quark_core::host;
+use quark_core::{host, shaped};
 use serde::Serialize;
 
 use super::lifecycle::Phase;
@@ -46,7 +46,7 @@ impl Description {
             turn: actor.is_in_assignment().then_some(took.as_secs_f64()),
             idle: (!actor.is_in_assignment()).then(|| cx.now.saturating_sub(actor.last_used).as_secs_f64()),
             waiting: actor.lifecycle.waiting(),
-            state: actor.writer.state().map(|stored| stored.data.len()),
+            state: actor.writer.state().map(|stored| shaped::data(&stored.data).len()),
         })
     }
 }

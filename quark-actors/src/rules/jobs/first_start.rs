@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quark_core::shaped;
 use ring::digest::{Context, SHA256};
 use serde_json::value::RawValue;
 
@@ -53,7 +54,7 @@ impl FirstStart {
 pub(crate) fn json_digest(start: &Body) -> [u8; 32] {
     let mut digest = Context::new(&SHA256);
     digest.update(start.is_start().to_string().as_bytes());
-    digest.update(&jsonb(&start.arguments));
+    digest.update(&jsonb(&shaped::into_data(start.arguments.clone())));
     digest.finish().as_ref().try_into().expect("the length of SHA-256")
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quark_core::shaped;
 use serde_json::value::RawValue;
 
 use super::digest;
@@ -20,6 +21,7 @@ pub(crate) fn spelt_digest(
     encoding: &str,
     arguments: &[u8],
 ) -> [u8; 16] {
+    let arguments = shaped::data_in(encoding, arguments);
     let json = (encoding == "msgpack").then(|| msgpack::as_json(arguments, MAX_DEPTH)).flatten();
     let arguments = json.as_ref().map_or(arguments, String::as_bytes);
     digest(&spell(options, method, arguments)).to_be_bytes()

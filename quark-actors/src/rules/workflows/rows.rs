@@ -1,6 +1,6 @@
 //! The changes of one job's journal, and the ids that follow from its steps. Those are stored, so they are frozen. No I/O or clocks.
 
-use quark_core::Text;
+use quark_core::{Text, shaped};
 
 use super::entries::{Entry, EntryKind};
 use super::path::StepPath;
@@ -14,7 +14,7 @@ use crate::values::limit::Limit;
 
 /// Returns what a suspended job remembers of the state that it has seen.
 pub(crate) fn state_digest(state: &[u8]) -> Vec<u8> {
-    digest(state).to_be_bytes().into()
+    digest(shaped::data(state)).to_be_bytes().into()
 }
 
 #[derive(Clone, Copy)]

@@ -14,7 +14,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use prost::Message;
-use quark_core::Text;
+use quark_core::{Text, shaped};
 use serde_json::Value;
 
 use super::StepPath;
@@ -137,12 +137,13 @@ impl Signal {
 
     /// Returns what ends the body of its [key](Self::key_of_line), so that a repetition needs no journal.
     pub(crate) fn digest(&self) -> [u8; 16] {
-        Md5::digest(&self.value).into()
+        Md5::digest(shaped::data(&self.value)).into()
     }
 
     pub(crate) fn has_value_of(&self, other: &Self) -> bool {
-        let read = |signal: &Self| serde_json::from_slice::<Value>(&signal.value).ok();
-        self.value == other.value || read(self).is_some_and(|own| Some(own) == read(other))
+        let (own, other) = (shaped::data(&self.value), shaped::data(&other.value));
+        let read = |json| serde_json::from_slice::<Value>(json).ok();
+        own == other || read(own).is_some_and(|own| Some(own) == read(other))
     }
 }
 

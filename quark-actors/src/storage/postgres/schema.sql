@@ -228,8 +228,17 @@ CREATE OR REPLACE FUNCTION quark.now_ms() RETURNS int8 LANGUAGE sql AS $$
     SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::int8
 $$;
 
--- Returns null for what `jsonb` refuses, such as the character NUL.
+-- Returns a value without its shape, which stands between the bytes C1 "quark" and the next C1.
+CREATE OR REPLACE FUNCTION quark.without_shape(value bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN substr(value, 1, 6) = '\xc1717561726b'::bytea AND position('\xc1'::bytea IN substr(value, 7)) > 0
+        THEN substr(value, 7 + position('\xc1'::bytea IN substr(value, 7))) ELSE value END
+$$;
+
+-- Returns null for what `jsonb` refuses, such as the character NUL. It calls no other function of the schema, because indexes use it.
 CREATE OR REPLACE FUNCTION quark.as_json(data bytea) RETURNS jsonb LANGUAGE plpgsql IMMUTABLE STRICT COST 1000 AS $$ BEGIN
+    IF substr(data, 1, 6) = '\xc1717561726b'::bytea THEN
+        data := substr(data, 7 + position('\xc1'::bytea IN substr(data, 7)));
+    END IF;
     RETURN convert_from(data, 'UTF8')::jsonb;
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN NULL;
@@ -1674,7 +1683,8 @@ DECLARE
     a_id text := coalesce(s.id, '~' || left(md5(s.key), 16));
     its_name bytea := convert_to(coalesce(s.method, 'run') || E'\n' || s.key, 'UTF8'); its_key bytea := quark.index_key(its_name);
     -- JSON is compared in one spelling.
-    digest bytea := sha256(s.is_tracked::text::bytea || coalesce(convert_to(quark.as_json(s.arguments)::text, 'UTF8'), s.arguments));
+    digest bytea := sha256(s.is_tracked::text::bytea || coalesce(convert_to(quark.as_json(s.arguments)::text, 'UTF8'),
+        quark.without_shape(s.arguments)));
     head bytea := '\x00'::bytea || digest || substr(unknown, 1, 16);
     own bytea; known bytea; migrated record;
 BEGIN
@@ -2294,7 +2304,8 @@ END $$;
 
 CREATE OR REPLACE VIEW quark.states AS
 SELECT cluster, type, id, CASE WHEN encoding = 'json' THEN quark.as_json(data) END AS state, schema,
-    to_timestamp(written / 1000.0) AS written, silo, encoding, data
+    to_timestamp(written / 1000.0) AS written, silo, encoding,
+    CASE WHEN encoding = 'raw' THEN data ELSE quark.without_shape(data) END AS data
 FROM quark.actor WHERE data IS NOT NULL;
 
 -- In this view and the next, the conditions that always hold let a query use the indexes.

@@ -14,7 +14,7 @@ use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::name_from_utf8;
 
 /// The maximum encoded size of the keys, numbers and lengths of all fields, in bytes.
-const MAX_OVERHEAD_BYTES: usize = 28 * (2 + 10);
+const MAX_OVERHEAD_BYTES: usize = 29 * (2 + 10);
 
 /// An upper bound on the number of bytes that [`encode`] writes.
 pub(super) fn max_encoded_len(envelope: &Envelope) -> usize {
@@ -31,7 +31,8 @@ pub(super) fn max_encoded_len(envelope: &Envelope) -> usize {
         &envelope.chain,
         &envelope.encoding,
     ];
-    MAX_OVERHEAD_BYTES + envelope.payload_len() + texts.iter().map(|text| text.len()).sum::<usize>()
+    let shape = envelope.shape.as_deref().map_or(0, Bytes::len);
+    MAX_OVERHEAD_BYTES + envelope.payload_len() + shape + texts.iter().map(|text| text.len()).sum::<usize>()
 }
 
 /// Encodes an envelope.
@@ -64,6 +65,9 @@ pub(super) fn encode(envelope: &Envelope, buffer: &mut impl BufMut) {
     put_number(buffer, 28, envelope.returned.into());
     put_number(buffer, 29, envelope.refused.into());
     put_number(buffer, 30, envelope.of_step.into());
+    if let Some(shape) = &envelope.shape {
+        put_bytes(buffer, 31, shape);
+    }
 }
 
 /// Appends a field of text or bytes; nothing if it is empty.
@@ -176,6 +180,10 @@ fn merge(
             28 => envelope.returned = number(wire, rest)? != 0,
             29 => envelope.refused = number(wire, rest)? != 0,
             30 => envelope.of_step = number(wire, rest)? != 0,
+            31 => {
+                let shape = Some(bytes(tag, wire, rest)?).filter(|shape| !shape.is_empty());
+                envelope.shape = shape.map(|shape| Box::new(copy_payload(shape)));
+            }
             _ => skip_field(wire, tag, rest, DecodeContext::default())?,
         }
     }
@@ -396,6 +404,7 @@ mod tests {
             returned: envelope.returned,
             refused: envelope.refused,
             of_step: envelope.of_step,
+            shape: envelope.shape.map(|shape| *shape).unwrap_or_default(),
         }
     }
 
@@ -438,6 +447,7 @@ mod tests {
             returned: true,
             refused: true,
             of_step: true,
+            shape: Some(Box::new(Bytes::from_static(b"{}"))),
             target: None,
         }
     }

@@ -89,6 +89,9 @@ pub struct EnvelopeMessage {
     /// The call of a job's step, which the job may repeat for days. An actor keeps its key for at least 72 hours.
     #[prost(bool, tag = "30")]
     pub of_step: bool,
+    /// What the payload's encoding cannot express, as a JSON object. Plain peers ignore it. Once a peer is announced, it is within the payload.
+    #[prost(bytes = "bytes", tag = "31")]
+    pub shape: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

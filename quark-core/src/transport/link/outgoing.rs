@@ -112,6 +112,9 @@ impl Outgoing {
         let max_part = link.max_part_bytes();
         let large =
             outbox.take_large(link, &mut self.large_progress, max_part, &mut self.ready, &mut expired);
+        if !link.is_announced() {
+            self.ready.iter_mut().for_each(|request| request.set_shape_aside());
+        }
         if !expired.is_empty()
             && let Some(engine) = link.engine.upgrade()
         {
