@@ -10,6 +10,7 @@ from .._runtime.owner import running
 from .._runtime.process import Done, has_running_loop, is_async
 from .._runtime.requests import current
 from .._values.messages import shortened
+from .._values.shapes import data_of
 from .encoding import Method, own_method
 from .functions import functions_of
 from .interleaving import View
@@ -152,7 +153,8 @@ def _check(method: Method, payload: bytes, target: Target) -> None:
 
 def _hint_of_option(method: Method, payload: bytes) -> str:
     """Returns advice if an argument without a parameter is an option of the start."""
-    given = method.codec.plain(payload) if payload else None
+    data = data_of(payload)
+    given = method.codec.plain(data) if data else None
     for name in given if isinstance(given, dict) else ():
         if name not in method.signature.parameters and (option := spelling.same_option(name, _OPTIONS_OF_START)):
             return f"; an option of the start goes before it, as in {method.full_name}.using({option}=…).start(…)"

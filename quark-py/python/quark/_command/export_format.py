@@ -2,17 +2,20 @@
 
 import base64
 import codecs
+import contextlib
 import itertools
 import unicodedata
 from typing import Annotated, Any, BinaryIO, Callable, Dict, Iterable, Iterator, List, Optional, Tuple
 
 import msgspec
 
+from .._values import shapes
+
 _NUMBER: Any = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
 _MILLIS: Any = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
 _LARGE: Any = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 _ID: Any = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
-_DATA: List[Any] = [("encoding", str), ("base64", Optional[bytes], None), ("damaged", bool, False)]
+_DATA: List[Any] = [("encoding", str), ("shape", Optional[Dict[str, Any]], None), ("base64", Optional[bytes], None), ("damaged", bool, False)]
 _ITEM: List[Any] = [*_DATA, ("schema", _NUMBER), ("value", msgspec.Raw, None)]
 
 #: The fields of each kind of line, beside type and id. A line is of the first kind whose name is one of its fields, else a state.
@@ -36,17 +39,35 @@ _KINDS: Dict[str, List[Any]] = {
 }
 
 
-def with_data(fields: Dict[str, Any], name: str, encoding: str, data: bytes, warn: Callable[[str], object] = str) -> bytes:
-    """Completes a line with encoded data. JSON is embedded unchanged except for whitespace; the rest is Base64. `warn` is told
+def _split(encoding: str, value: bytes) -> Tuple[Optional[shapes.Shape], bytes]:
+    """Returns the shape of a stored value and its data. A shape that cannot be read counts as damaged data."""
+    with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        shape, data = (None, value) if encoding == "raw" else shapes.split(value)
+        if isinstance(shape, dict):
+            return shape, data
+    return None, value
+
+
+def without_shape(encoding: str, value: bytes) -> bytes:
+    """Returns a stored value as commands show it."""
+    return _split(encoding, value)[1]
+
+
+def with_data(fields: Dict[str, Any], name: str, encoding: str, value: bytes, warn: Callable[[str], object] = str) -> bytes:
+    """Completes a line with an encoded value. JSON is embedded unchanged except for whitespace; the rest is Base64. `warn` is told
     why data is damaged.
     """
+    shape, data = _split(encoding, value)
     damage = _damage(encoding, data)
     if damage is None and encoding == "json" and data:
-        return msgspec.json.encode({**fields, name: msgspec.Raw(msgspec.json.format(data, indent=-1))})
-    fields["base64"] = base64.b64encode(data).decode()
+        fields[name] = msgspec.Raw(msgspec.json.format(data, indent=-1))
+    else:
+        fields["base64"] = base64.b64encode(data).decode()
     if damage is not None:
         warn(damage)
         fields["damaged"] = True
+    if shape is not None:
+        fields["shape"] = shape
     return msgspec.json.encode(fields)
 
 
@@ -97,7 +118,7 @@ def _check_name(field: str, text: str, most: int) -> None:
 
 
 def data_of(line: Any, name: str) -> bytes:
-    """Returns the data of a line. Raises ``ValueError`` if no actor could read it."""
+    """Returns the value of a line, with its shape. Raises ``ValueError`` if no actor could read it."""
     plain = getattr(line, name)
     if (line.base64 is None) == (plain is None):
         raise ValueError(f"needs either {name} or base64")
@@ -107,7 +128,9 @@ def data_of(line: Any, name: str) -> bytes:
     damage = None if line.damaged else _damage(line.encoding, data)
     if damage is not None:
         raise ValueError(f'base64 {damage}; "damaged":true imports it anyway')
-    return data
+    if line.shape is not None and line.encoding == "raw":
+        raise ValueError("has a shape, but the encoding raw has none; remove that field")
+    return data if line.shape is None else shapes.head(line.shape) + data
 
 
 def as_utf8(file: BinaryIO) -> Iterable[bytes]:

@@ -5,7 +5,7 @@ import sys
 
 from ..blocking import Client
 from . import output, stores
-from .export_format import with_data
+from .export_format import with_data, without_shape
 from .options import Options, add_cluster, seconds
 
 HELP = "print the entries of an actor's log as they are stored"
@@ -43,5 +43,5 @@ def run(options: Options) -> int:
             if not entries:
                 return 0
             for position, (_, data) in entries:
-                output.write(with_data({"position": position}, "value", encoding, data) + b"\n")
+                output.write(with_data({"position": position}, "value", encoding, without_shape(encoding, data)) + b"\n")
             sys.stdout.flush()

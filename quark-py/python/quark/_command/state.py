@@ -132,7 +132,7 @@ def _show(options: Options, store: _quark.Store, record: Record) -> None:
         there = f"; it has {', '.join(collections)}" if collections else ""
         raise options.refused(output.printable(f"{record.actor_type}/{record.actor_id} has no log or map {name}{there}"))
     [first] = rows.first_pages([collections[name]])
-    for line in collection_lines(rows, record, collections[name], first, output.warn):
+    for line in collection_lines(rows, record, collections[name], first, output.warn, has_shapes=False):
         output.write(line + b"\n")
 
 
@@ -179,7 +179,7 @@ def _load(options: Options, store: _quark.Store) -> Record:
 
 
 def _row(record: Record) -> Tuple[str, ...]:
-    words = (record.actor_type, record.actor_id, len(record.data), record.schema, _time(record.written), record.silo)
+    words = (record.actor_type, record.actor_id, len(record.shown), record.schema, _time(record.written), record.silo)
     return tuple(output.printable(str(word)) for word in words)
 
 
@@ -194,9 +194,9 @@ def _readable(record: Record) -> str:
     import msgspec
 
     if record.encoding == "msgpack":
-        plain = msgspec.json.encode(msgspec.msgpack.decode(record.data))
+        plain = msgspec.json.encode(msgspec.msgpack.decode(record.shown))
     elif record.encoding == "json":
-        plain = record.data
+        plain = record.shown
     else:
-        return base64.b64encode(record.data).decode()
+        return base64.b64encode(record.shown).decode()
     return msgspec.json.format(plain, indent=2).decode()

@@ -5,7 +5,7 @@ from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Optional, Tu
 import msgspec
 
 from .. import _quark
-from .export_format import with_data
+from .export_format import with_data, without_shape
 
 Warn = Callable[[str], None]
 #: The beginning of a collection: the entries of a log, the pairs of a map, and whether more may follow.
@@ -29,6 +29,11 @@ class Record(NamedTuple):
     written: float
     silo: str
     data: bytes
+
+    @property
+    def shown(self) -> bytes:
+        """Its data without the shape."""
+        return without_shape(self.encoding, self.data)
 
 
 class Reminder(NamedTuple):
@@ -100,7 +105,9 @@ def _read_ahead(read: Callable[[List[_Source]], List[_Page]], sources: List[_Sou
         yield from read(sources[start : start + _READS_AT_ONCE])
 
 
-def collection_lines(rows: _quark.Rows, record: Record, collection: _quark.Collection, first: FirstPage, warn: Warn) -> Iterator[bytes]:
+def collection_lines(
+    rows: _quark.Rows, record: Record, collection: _quark.Collection, first: FirstPage, warn: Warn, *, has_shapes: bool = True
+) -> Iterator[bytes]:
     """Returns a line for a log or a map, and one for each of its items."""
     name, positions, (entries, pairs, has_more) = collection.name, collection.positions, first
     actor, kind = record[:2], "map" if positions is None else "log"
@@ -108,7 +115,7 @@ def collection_lines(rows: _quark.Rows, record: Record, collection: _quark.Colle
 
     def line(place: Dict[str, Any], item: Tuple[int, bytes]) -> bytes:
         fields = {**head, **place, "encoding": record.encoding, "schema": item[0]}
-        return _line(fields, "value", item[1], f"a value in {name}", warn)
+        return _line(fields, "value", item[1] if has_shapes else without_shape(record.encoding, item[1]), f"a value in {name}", warn)
 
     if positions is None:
         yield msgspec.json.encode(head)

@@ -7,6 +7,7 @@ from typing import Optional
 from .._actors.refusals import JobFailed
 from .._quark import JobHandle, exception_first
 from .._runtime.errors import QuarkTimeoutError
+from .._values.shapes import data_of
 from .._workflows.jobs import JobInfo, job_info
 from ..blocking import Client
 from . import output, suggestions
@@ -38,7 +39,7 @@ def result(options: Options, job: JobHandle) -> bytes:
     end, told = time.monotonic() + timeout, None
     while True:
         try:
-            return bytes(job.result(None, min(_LOOK, timeout))[1])
+            return data_of(job.result(None, min(_LOOK, timeout))[1])
         except JobFailed:
             _check_arguments(options, job, job_info(job.info(None)))
             raise

@@ -21,6 +21,7 @@ from .._runtime.requests import running_store
 from .._silo import stores
 from .._sql import stand_in
 from .._tasks import eager
+from .._values.shapes import data_of
 from .._workflows.jobs import job_info
 from . import _attempts, _definitions, _eager, _internals, _result_ids, _settings, _test_cases
 
@@ -103,7 +104,7 @@ class TaskBackend(BaseTaskBackend):
         if not isinstance(decorated, DjangoTask):
             return None
         given = given or _attempts.as_enqueued(decorated, self.alias, priority, info.queue)
-        decoded = json.loads(arguments or b"[]")
+        decoded = json.loads(data_of(arguments) or b"[]")
         args, kwargs = (decoded, {}) if isinstance(decoded, list) else (decoded.pop("", []), decoded)
         has_outcome = info.status in ("done", "failed", "refused")
         times = {
@@ -125,7 +126,7 @@ class TaskBackend(BaseTaskBackend):
             result.errors.extend(filter(None, [_attempts.error_in(info.error or "")]))
             return result
         try:
-            _internals.set_return_value(result, json.loads(job.result(None, None)[1] or b"null"))
+            _internals.set_return_value(result, json.loads(data_of(job.result(None, None)[1]) or b"null"))
         except (JobFailed, JobCancelled, ActorError) as error:
             result.errors.append(_attempts.error_of(error))
         return result

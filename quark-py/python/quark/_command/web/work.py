@@ -146,10 +146,10 @@ class Work:
         record = self._record(query)
         if record is None:
             return {"record": None, "collections": []}
-        fields = {"written": record.written, "silo": record.silo, "schema": record.schema, "bytes": len(record.data)}
+        fields = {"written": record.written, "silo": record.silo, "schema": record.schema, "bytes": len(record.shown)}
         [collections] = _quark.Rows(self._store).collections([query.actor()])
         return {
-            "record": {**fields, "state": self._masks(query["type"]).text(record.encoding, record.data, secrets.WHOLE_STATE)},
+            "record": {**fields, "state": self._masks(query["type"]).text(record.encoding, record.shown, secrets.WHOLE_STATE)},
             "collections": [{"name": one.name, "positions": one.positions} for one in collections],
         }
 
