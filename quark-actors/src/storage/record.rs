@@ -61,7 +61,7 @@ pub struct Record {
     pub written: SystemTime,
     /// The silo that wrote the record.
     pub silo: Text,
-    /// The state.
+    /// The state. It is binary in every encoding.
     pub data: Bytes,
 }
 

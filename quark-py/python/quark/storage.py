@@ -25,7 +25,7 @@ class Record(NamedTuple):
     written_ms: int
     #: The silo that wrote the record.
     silo: str
-    #: The state.
+    #: The state. It is binary in every encoding.
     data: bytes
 
 
