@@ -10,6 +10,7 @@ import json
 import math
 import random
 import re
+import sys
 import types
 import typing
 import uuid
@@ -32,6 +33,7 @@ from typing_extensions import TypeAliasType
 import quark
 from fake_silos import BlockingSilo
 from quark._actors.encoding import State, Values
+from quark._values.shapes import data_of
 
 T = TypeVar("T")
 BERLIN = dt.datetime(2026, 3, 28, 9, tzinfo=ZoneInfo("Europe/Berlin"))
@@ -168,6 +170,16 @@ class Entity(BaseModel):
         return self.id == other.id
 
 
+class Closed(BaseModel, extra="forbid"):
+    at: dt.datetime
+    more: dict
+
+
+class Listed(msgspec.Struct, array_like=True):
+    at: dt.datetime
+    more: Any
+
+
 @dataclass
 class Tally:
     hits: int = field(default=0, init=False, compare=False)
@@ -292,7 +304,7 @@ def same(one, other):
 @ENCODINGS
 @pytest.mark.parametrize("annotation, value", VALUES, ids=range(len(VALUES)))
 def test_a_value_comes_back_the_same(annotation, value, encoding):
-    got, _ = there_and_back(annotation, value, encoding, exact_values=True)
+    got, _ = there_and_back(annotation, value, encoding)
     assert same(got, value)
 
 
@@ -303,7 +315,7 @@ def test_plain_msgspec_and_quark_read_each_others_states(annotation, value, enco
     plain = functools.partial(
         module.decode, type=annotation, dec_hook=lambda kind, plain: kind.model_validate_json(msgspec.json.encode(plain))
     )
-    plain(state.changed(value, None))
+    plain(data_of(state.changed(value, None)))
     if annotation not in (Login, Account, Private):  # Plain msgspec cannot read these as it has written them.
         stored = module.encode(value, enc_hook=lambda model: model.model_dump(mode="json", by_alias=True))
         assert state.read(stored)[0] == plain(stored)
@@ -323,7 +335,7 @@ def test_plain_msgspec_and_quark_read_each_others_states(annotation, value, enco
     ids=["JsonValue", "in classes", "generic", "two aliases", "as a key", "in quotes"],
 )
 def test_an_alias_may_contain_itself(annotation, value, encoding):
-    assert same(there_and_back(annotation, value, encoding, exact_values=True)[0], value)
+    assert same(there_and_back(annotation, value, encoding)[0], value)
 
 
 def test_a_json_value_is_stored_as_plain_json():
@@ -331,7 +343,7 @@ def test_a_json_value_is_stored_as_plain_json():
 
 
 def test_a_defaultdict_that_contains_itself_still_grows_after_a_load():
-    got, _ = there_and_back(Branches, defaultdict(branches, a=branches()), exact_values=True)
+    got, _ = there_and_back(Branches, defaultdict(branches, a=branches()))
     assert got["a"]["b"]["c"] == {} and got == {"a": {"b": {"c": {}}}}
 
 
@@ -360,7 +372,7 @@ def test_an_alias_without_a_meaning_is_named_at_the_start(annotation, text):
 
 
 def test_plain_values_are_stored_without_a_note_and_aliases_for_display_are_read():
-    assert there_and_back(List[Event], [Event("a")])[1] == b'[{"user":"a"}]'
+    assert data_of(there_and_back(List[Event], [Event("a")])[1]) == b'[{"user":"a"}]'
     account = State(holder(Account)).read(b'{"creditCents":5,"debit":2}')[0]
     assert (account.credit, account.debit) == (5, 2)
 
@@ -408,33 +420,96 @@ def generated(rng, depth):
 def test_generated_types_and_values_come_back_the_same(encoding):
     for seed in range(150):
         annotation, make = generated(random.Random(seed), seed % 4)
-        state = State(holder(annotation, encoding, exact_values=True))
+        state = State(holder(annotation, encoding))
         for value in (make(), make(), make()):
             stored = state.changed(value, None)
             got, again = state.read(stored)
             assert same(got, value) and state.changed(got, again) is None, f"seed {seed}: {annotation}"
 
 
+@ENCODINGS
+@pytest.mark.parametrize("value", [value for _, value in VALUES if "ecret" not in repr(value)])
+def test_a_value_comes_back_the_same_without_an_annotation(value, encoding):
+    assert same(there_and_back(Any, value, encoding)[0], value)
+
+
+@ENCODINGS
 @pytest.mark.parametrize(
-    "annotation, value, text",
+    "annotation, value",
     [
-        (Dict[str, Any], {"seen": BERLIN, "paid": BERLIN}, "the datetime comes back as str, at ['seen']; annotate it as"),
-        (dict, {1: "a"}, "as a key, the int comes back as str"),
-        (List[str], [Size.LARGE], "the Size comes back as str, at [0]"),
-        (Dict[str, int], Counter("a"), "the Counter comes back as dict"),
-        (List[float], [np.float64(1.5)], "the float64 comes back as float"),
-        (dt.datetime, BERLIN, "the datetime comes back with another tzinfo"),
-        (Meeting, Meeting([dt.datetime(2026, 10, 25, 2, 30, fold=1)]), "the datetime comes back without its fold, at .times[0]"),
-        (Metered, changed(Metered(), meter=Meter(4)), "the Meter is not stored, because it is no field, at .meter"),
+        (Dict[str, Any], {"seen": BERLIN, "paid": BERLIN, "count": 1}),
+        (dict, {1: "a", 2.5: (1,), dt.date(2030, 1, 1): {3}, Size.LARGE: b"b"}),
+        (dict, {1: "a", "1": "b"}),
+        (dict, {(1, 2): Decimal("9.90"), None: 1, True: 2}),
+        (Dict[Union[int, str], int], {1: 1, "a": 2}),
+        (Dict[dt.datetime, Any], {BERLIN: (1,)}),
+        (Dict[str, int], Counter("a")),
+        (Dict[str, List[int]], defaultdict(list, a=[1])),
+        (typing.Sequence[Event], (Paid("a", 1),)),
+        (typing.Iterable[int], range(2, 9, 3)),
+        (Tuple[float, Optional[Path]], Point(1.5)),
+        (List[float], [np.float64(1.5)]),
+        (dt.datetime, BERLIN),
+        (dt.time, dt.time(9, tzinfo=BERLIN.tzinfo)),
+        (Meeting, Meeting([dt.datetime(2026, 10, 25, 2, 30, fold=1)])),
+        (Votes, Votes({"a": {"b": 1}})),
+        (Closed, Closed(at=BERLIN, more={"price": Decimal("9.90")})),
+        (Listed, Listed(BERLIN, (1, 2))),
     ],
 )
-def test_another_form_is_one_warning_or_with_exact_values_an_error(annotation, value, text, caplog):
-    state = State(holder(annotation))
-    assert state.changed(value, None) == state.changed(value, None) is not None
-    [warning] = caplog.messages
-    assert warning.startswith(f"Holder: the state: {text}")
-    with pytest.raises(TypeError, match=re.escape(text)):
-        State(holder(annotation, exact_values=True)).changed(value, None)
+def test_what_an_annotation_leaves_open_comes_back_the_same(annotation, value, encoding):
+    assert same(there_and_back(annotation, value, encoding)[0], value)
+
+
+def test_the_json_of_a_value_does_not_show_its_types():
+    stored = there_and_back(Any, {7: (Decimal("9.90"), BERLIN, Paid("a", 1), range(2))})[1]
+    assert data_of(stored) == b'{"7":["9.90","2026-03-28T09:00:00+01:00",{"user":"a","cents":1},[0,1]]}'
+
+
+def test_the_items_of_a_long_list_share_their_facts():
+    stored = there_and_back(list, [{"price": Decimal(number)} for number in range(1000)] + [None])[1]
+    assert len(stored) - len(data_of(stored)) < 200
+
+
+@pytest.mark.parametrize(
+    "annotation, value, plain",
+    [
+        (List[str], [Size.LARGE, Name("a")], ["large", "a"]),
+        (Size, "large", Size.LARGE),
+        (int, np.int64(3), 3),
+        (float, 3, 3.0),
+        (Paid, {"cents": 1}, Paid("", 1)),
+        (Entity, {"id": 1, "further": 2}, Entity(id=1)),
+        (Event, changed(Event(), _cache=1), Event()),
+    ],
+)
+def test_a_value_may_stand_for_one_of_its_annotation(annotation, value, plain):
+    assert same(there_and_back(annotation, value)[0], plain)
+
+
+def test_a_class_is_never_imported_by_its_stored_name():
+    stored = there_and_back(Any, [Paid("a", 1)])[1].replace(__name__.encode(), b"this")
+    with pytest.raises(TypeError, match=r"the class this.Paid is unknown, at \[0\]; import its module"):
+        State(holder(Any)).read(stored)
+    assert "this" not in sys.modules
+    assert State(holder(List[Event])).read(stored)[0] == [Paid("a", 1)]
+    with pytest.raises(TypeError, match="Refunded is not among the subclasses of Event"):
+        State(holder(List[Event])).read(stored.replace(b"Paid", b"Refunded"))
+
+
+def test_a_special_str_whose_class_is_unknown_arrives_as_a_str():
+    stored = there_and_back(Any, Size.LARGE)[1].replace(b"Size", b"Gone")
+    assert same(State(holder(Any)).read(stored)[0], "large")
+
+
+def test_a_dict_from_outside_does_not_choose_a_subclass():
+    outside = {"user": "a", "$quark": {"class": f"{__name__}.Paid"}}
+    with pytest.raises(TypeError, match=re.escape("the key '$quark' would be lost")):
+        there_and_back(Event, outside)
+    kind = holder(Event)
+    actor = BlockingSilo(kind).actor("Holder", "1")
+    actor.swap(outside)
+    assert actor.swap({}) == {"user": "a"}
 
 
 def test_fields_that_equality_overlooks_come_back():
@@ -449,21 +524,25 @@ def test_fields_that_equality_overlooks_come_back():
     [
         (List[Optional[float]], [1.0, math.inf], "JSON has no float inf, at [1]; use None"),
         (Dict[str, Any], {"mean": math.nan}, "JSON has no float nan, at ['mean']"),
-        (float, 2**60 + 1, "the int comes back as float"),
+        (float, 2**60 + 1, "the int would come back as float"),
         (str, b"hello", "expected str, got bytes"),
         (bytes, "test", "expected bytes, got str"),
-        (dict, {1: "a", "1": "b"}, "the key 1 would be lost"),
-        (dict, {(1, 2): "a"}, "a key of the type tuple needs an annotation"),
+        (List[int], (1, 2), "the tuple would come back as list; annotate it as tuple"),
+        (Dict[str, str], {"price": Decimal(1)}, "the Decimal would come back as str, at ['price']; annotate it as Decimal"),
+        (Event, {"user": Decimal(1)}, "the Decimal would come back as str, at ['user']"),
+        (dict, defaultdict(lambda: 1), "another default_factory; convert it to dict"),
+        (Any, [Meter()], "Meter is not supported, at [0]; use a dataclass"),
+        (Metered, changed(Metered(), meter=Meter(4)), "the Meter is not stored, because it is no field, at .meter"),
         (Row, {"colour": "red"}, "the key 'colour' would be lost"),
         (Event, {"colour": "red"}, "the key 'colour' would be lost"),
         (Event, changed(Event(), usre="ann"), "the str is not stored, because it is no field, at .usre"),
         (Tally, changed(Tally(), hist=1), "the int is not stored, because it is no field, at .hist"),
         (Slotted, changed(Slotted("a"), spare=1), "the int is not stored, because it is no field, at .spare"),
         (List[dt.date], [BERLIN], "expected date, got datetime, at [0]; convert it, or change the annotation"),
-        (np.ndarray, np.ma.array([1.0, 2.0], mask=[False, True]), "the MaskedArray comes back as ndarray"),
+        (np.ndarray, np.ma.array([1.0, 2.0], mask=[False, True]), "the MaskedArray would come back as ndarray"),
         (np.ndarray, np.zeros(1, [("a", "i4")]), "a structured ndarray is not supported; use one array"),
-        (Event, Price(1), "Event does not have it, at .cents"),
-        (typing.Set[int], [1, 1], "the list comes back as set"),
+        (Event, Price(1), "the Price would come back as Event; annotate it as Price"),
+        (typing.Set[int], [1, 1], "the list would come back as set"),
         (Order, changed(Order(cents=1), cents=-1), "cents: Input should be greater than or equal to 0"),
     ],
 )
@@ -483,23 +562,12 @@ def test_a_loss_is_noticed_even_if_the_bytes_stay_the_same():
 def test_an_unsupported_type_is_named_at_the_start(caplog):
     BlockingSilo(holder(List[random.Random]))
     assert caplog.messages[0].startswith("Holder.swap: value: Random is not supported; use a dataclass")
-    with pytest.raises(TypeError, match="Random is not supported"):
-        BlockingSilo(holder(random.Random, exact_values=True))
 
 
 def test_a_subclass_that_the_program_lacks_is_not_taken_for_its_base():
     with pytest.raises(TypeError, match="shop.Refunded is not among the subclasses of Event"):
         State(holder(Event)).read(b'{"$quark":{"class":"shop.Refunded"}}')
     assert State(holder(Event)).read(b'{"cents":1,"$quark":{"class":"moved.Paid"}}')[0] == Paid("", 1)
-
-
-@pytest.mark.parametrize("annotation, value", [(Event, Event("b")), (Row, {})])
-def test_unknown_fields_stay_until_their_value_is_gone(annotation, value):
-    state = State(holder(annotation))
-    _, _, unknown = state.load((1, b'{"coupon":"x"}'), None)
-    assert json.loads(state.complete(state.changed(value, None), unknown))["coupon"] == "x"
-    assert state.complete(b"null", unknown) == b"null"
-    assert b"coupon" not in state.complete(state.changed(value, None), unknown)
 
 
 def test_an_upgrade_sees_only_fields_and_keeps_zones():
@@ -531,7 +599,7 @@ def test_a_refusal_keeps_its_fields_and_its_class_beside_one_of_the_same_name():
     assert (caught.value.login, caught.value.events) == (LOGIN, [Paid("a", 1)]) and not isinstance(caught.value, other)
 
 
-def test_a_field_of_a_refusal_that_its_annotation_cannot_read_causes_a_warning(caplog):
+def test_a_field_of_a_refusal_that_its_annotation_cannot_read_arrives_as_plain_values():
     class Guard(quark.Actor):
         def open(self) -> None:
             raise Denied(LOGIN, [Event(None)])
@@ -539,15 +607,16 @@ def test_a_field_of_a_refusal_that_its_annotation_cannot_read_causes_a_warning(c
     with pytest.raises(Denied) as caught:
         BlockingSilo(Guard).actor(Guard, "1").open()
     assert caught.value.events == [{"user": None}]
-    assert "Denied.events: it arrives as plain values: expected str, got None, at [0].user" in caplog.text
 
 
-def test_secrets_stay_out_of_messages_and_of_results_without_an_annotation(caplog):
+def test_secrets_stay_out_of_messages_and_of_results_without_an_annotation():
     door = BlockingSilo(Door).actor("Door", "1")
     with pytest.raises(quark.InvalidArgumentError, match="login=…: password: .*at least 12") as caught:
         door.open({"password": "short one"})
     assert "short one" not in str(caught.value)
-    assert door.show()["password"] == "**********" and "the Login comes back as dict" in caplog.text
+    with pytest.raises(quark.HandlerFailedError, match="would be shown as plain text, at .password; annotate it") as caught:
+        door.show()
+    assert "a long secret" not in str(caught.value)
     with pytest.raises(Denied) as denied:
         door.open(LOGIN)
     assert denied.value.login == LOGIN

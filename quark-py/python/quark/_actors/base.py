@@ -17,6 +17,7 @@ from .retries import final
 from .times import unix_microseconds, zone_name
 
 if TYPE_CHECKING:
+    from .._values.carried import Carried
     from typing import Literal
 
     from typing_extensions import ParamSpec, TypeVar
@@ -67,7 +68,7 @@ class Actor(Generic[StateT]):
     even across ``await``; each such run is a turn. The reply is sent once the changed ``state`` is stored. A method that
     raises changes nothing. :func:`quark.interleaved` methods run concurrently with turns.
 
-    Arguments, results and the state are converted according to their annotations; see ``exact_values``. The type of
+    Arguments, results and the state are converted according to their annotations, or refused. The type of
     the state must be optional, or constructible without arguments. Methods cannot have ``*args`` or ``**kwargs``.
     Wherever seconds are given, a ``timedelta`` works too.
 
@@ -88,7 +89,7 @@ class Actor(Generic[StateT]):
     #: The encoded state as last stored; None if unknown.
     _quark_stored: Optional[bytes]
     #: The fields of the stored state that its class does not have.
-    _quark_unknown: Dict[str, Any]
+    _quark_unknown: "Optional[Carried]"
     _quark_end: Optional[str]
     #: None until the running turn uses a log or a map.
     _quark_collections: "Optional[InStep]"
@@ -116,9 +117,6 @@ class Actor(Generic[StateT]):
     start_timeout: ClassVar[Seconds] = 30.0
     #: Seconds without a part after which an answer fails if its object has ended, because it may be waiting for that object.
     silence_timeout: ClassVar[Seconds] = 10.0
-    #: A value whose content would be lost is always refused. One that would come back in another form, such as a tuple
-    #: as a list, causes one warning in the log for each field. If this is True, such warnings are errors.
-    exact_values: ClassVar[bool] = False
     #: Seconds for which the answer to a call with an ``idempotency_key`` is remembered. An older job does not begin again.
     keep_keys: ClassVar[Seconds] = 72 * 3600.0
     #: Seconds from its first failure after which a message or job that still fails is set aside.
@@ -413,7 +411,6 @@ _ATTRIBUTES: Dict[str, _Check] = {
     "encoding": (lambda value: value in ("json", "msgpack", "raw"), "json, msgpack or raw"),
     "schema": (lambda value: type(value) is int and 0 <= value < 2**32, "an int from 0 on"),
     "upgrade": (lambda value: callable(value) and not inspect.iscoroutinefunction(value), "a `def` method"),
-    "exact_values": _check_for("flag", 0),
     "on_activate": (callable, "a method"),
     "on_deactivate": (callable, "a method"),
 }

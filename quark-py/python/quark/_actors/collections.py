@@ -10,6 +10,7 @@ from .._runtime.errors import ConflictError, InvalidArgumentError, StorageUnavai
 from .._runtime.owner import running
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
+from .._values.carried import Carried
 from .._values.annotations import resolved, substituted, type_arguments
 from .._values.messages import name_of, shortened
 from .encoding import Values, cached
@@ -96,7 +97,7 @@ class _Held:
 
     __slots__ = ("value", "encoded", "unknown")
 
-    def __init__(self, value: Any, encoded: Optional[bytes], unknown: Dict[str, Any]) -> None:
+    def __init__(self, value: Any, encoded: Optional[bytes], unknown: Optional[Carried]) -> None:
         self.value, self.encoded, self.unknown = value, encoded, unknown
 
 
@@ -122,7 +123,7 @@ class InStep:
             for key, one in held.items():
                 changed = None if one.value is _ABSENT or type(one.value) in _IMMUTABLE else values.changed(one.value, one.encoded)
                 if changed is not None:
-                    self.native.set(name, key, (values.schema, values.complete(changed, one.unknown)))
+                    self.native.set(name, key, (values.schema, values.complete(one.value, changed, one.unknown)))
                     one.encoded = changed
 
 
@@ -389,14 +390,14 @@ class Map(_Collection, Generic[K, T]):
         step, parts, encoded = self._step("[key] = value"), self._keys().parts(key), self._encoded(value)
         held = self._held(step)
         old = held.get(parts)
-        unknown = {} if old is None else old.unknown
-        step.native.set(self._name, parts, (self._schema, self._values().complete(encoded, unknown)))
+        unknown = None if old is None else old.unknown
+        step.native.set(self._name, parts, (self._schema, self._values().complete(value, encoded, unknown)))
         held[parts] = _Held(value, encoded, unknown)
 
     def __delitem__(self, key: K) -> None:
         step, parts = self._step(": del"), self._keys().parts(key)
         step.native.set(self._name, parts, None)
-        self._held(step)[parts] = _Held(_ABSENT, None, {})
+        self._held(step)[parts] = _Held(_ABSENT, None, None)
 
     def clear(self) -> None:
         """Removes all keys."""

@@ -12,14 +12,14 @@ from typing import Any, Callable, Dict, FrozenSet, List, Mapping, NamedTuple, Op
 import msgspec
 
 from .._runtime.errors import InvalidArgumentError, ProtocolError
-from .._runtime.logging import warn_once
 from .._runtime.properties import cached_property
-from .._values import secrets
+from .._values import secrets, shapes
 from .._values.annotations import resolved, substituted, type_arguments
+from .._values.carried import Carried
 from .._values.codecs import CODECS as CODECS
 from .._values.converter import Converter, Role
-from .._values.forms import NOTE, NOTE_BYTES
-from .._values.messages import name_of, problem
+from .._values.forms import NOTE
+from .._values.messages import UnfitResult, name_of, problem
 from .._values.messages import shortened as shortened
 from .base import Actor, StateT
 from .functions import Member, functions_of, plain_signature
@@ -89,7 +89,7 @@ class Method:
         return signature.replace(parameters=parameters, return_annotation=returned)
 
     def _known_hints(self, function: Any) -> Dict[str, Any]:
-        """Leaves out the annotations that name what only type checkers import. A value that then arrives in another form causes a warning."""
+        """Leaves out the annotations that name what only type checkers import."""
         signature, hints = plain_signature(function), {}
         written = {**{name: one.annotation for name, one in signature.parameters.items()}, "return": signature.return_annotation}
         for name, annotation in written.items():
@@ -168,7 +168,16 @@ class Method:
     @cached_property
     def payload(self) -> Encode:
         """Encodes the arguments of a call."""
-        return (self._supplied or self.parameters).encoder()
+        encode = (self._supplied or self.parameters).encoder()
+        if self._is_task or self._returned is None or self.codec.name == "raw" or self._result.simple in (int, str, bool):
+            return encode
+        # Only the reply to a request with a shape has one.
+        return lambda values, names: encode(values, names) or shapes.BLANK
+
+    @cached_property
+    def payload_without_names(self) -> Encode:
+        """Like `payload`, for a receiver whose parameters may have other names."""
+        return (self._supplied or self.parameters).encoder(has_names=False)
 
     @cached_property
     def arguments(self) -> Decode:
@@ -178,46 +187,39 @@ class Method:
         return self.parameters.for_wrappers((self._supplied or self.parameters).decoder(), self.member.wrappers())
 
     def reply(self, result: Any) -> bytes:
-        """Encodes the result of the method."""
-        try:
-            if type(result) is self._result.simple:
-                return self.codec.encode(result)
-            reply = self._result.write(result)
-            # As after a forgotten `return`. Reading any other result back would take time, and run the program's validators.
-            if result is None and self._is_task and self._returned not in (None, EMPTY, Any):
-                self._warn_unless_readable(reply)
-            return reply
-        except Exception as error:
-            reason = problem(error)
+        """Encodes the result of the method. That of a job raises ``UnfitResult`` if it cannot be stored."""
         if inspect.iscoroutine(result):
             result.close()
             reason = "an await is missing" if self.is_async else "the method is not a coroutine function; make it an `async def`"
+        else:
+            try:
+                if type(result) is self._result.simple:
+                    return self.codec.encode(result)
+                return self._result.result(result) if self.is_job else self._result.write(result)
+            except UnfitResult as error:
+                raise UnfitResult(f"{self.full_name}: {error}", error.stored, error.is_annotated) from None
+            except Exception as error:
+                reason = problem(error)
         raise TypeError(f"{self.full_name}: the result {shortened(result)} cannot be encoded: {reason}")
-
-    def _warn_unless_readable(self, reply: bytes) -> None:
-        try:
-            self.result(reply)
-        except ProtocolError as error:
-            warn_once(f"result of {self.full_name}", "%s; the job is done, but its result() raises an error", error.message)
 
 
 def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:
     """Returns a result decoder that raises a ``ProtocolError`` naming the method."""
-    decode, native = converter.read, converter.native
+    decode = converter.read
 
     def result(reply: bytes) -> Any:
         try:
-            return native(reply) if native and reply.find(NOTE_BYTES) < 0 else decode(reply)
+            return decode(reply)
         except Exception as error:
-            shown = "…" if converter.has_secrets else shortened(reply)
+            shown = "…" if converter.has_secrets else shortened(shapes.data_of(reply))
             raise ProtocolError(f"{full_name}: the result {shown} does not fit: {problem(error)}", delivered="yes") from error
 
     return result
 
 
-def result_converter(annotation: Any, encoding: str) -> Converter:
+def result_converter(annotation: Any, encoding: str, role: Role = Role.RESULT) -> Converter:
     """Returns the converter for results of this type."""
-    return (_cached_converter if is_hashable(annotation) else Converter)(annotation, CODECS[encoding], Role.RESULT)
+    return (_cached_converter if is_hashable(annotation) else Converter)(annotation, CODECS[encoding], role)
 
 
 _cached_converter = functools.lru_cache(maxsize=4096)(Converter)
@@ -284,10 +286,6 @@ def reminder_method(kind: Any, name: str) -> Method:
     return method if method.is_job else turn_method(kind, name)
 
 
-#: Shared by all actors, because most states have no unknown fields.
-_NO_FIELDS: Dict[str, Any] = {}
-
-
 class Values:
     """Encodes and decodes what an actor class stores: its state, or the values of a collection. `owner` and `noun` name them
     in errors.
@@ -301,7 +299,6 @@ class Values:
         self.schema: int = schema
         try:
             self._converter = Converter(annotation, self._codec, Role.STATE, kind, f"{owner}: the {noun}")
-            self._has_fields = self._converter.has_fields
         except Exception as error:
             raise TypeError(f"{owner}: the {noun} {name_of(annotation)} cannot be stored: {problem(error)}") from error
         self._prepare(annotation)
@@ -313,28 +310,19 @@ class Values:
     def _prepare(self, annotation: Any) -> None:
         """Lets a state make its default."""
 
-    def _fields(self, encoded: bytes) -> Dict[str, Any]:
-        """Returns the encoded fields of a state. In place of the note stands the class that it names, or None."""
-        fields = self._codec.fields(encoded) or {}
-        return {**fields, NOTE: self._codec.plain(fields[NOTE]).get("class") if NOTE in fields else None}
-
     def load(
         self, stored: Optional[Tuple[int, bytes]], upgrade: Callable[[int, Any], Any]
-    ) -> Tuple[Any, bytes, Dict[str, Any]]:
-        """Decodes ``(schema, data)``, upgrading it if needed. Returns the state, its bytes, and the stored fields that its
-        class lacks.
+    ) -> Tuple[Any, bytes, Optional[Carried]]:
+        """Decodes ``(schema, data)``, upgrading it if needed. Returns the state, its bytes, and the stored members that its
+        classes lack.
         """
         if stored is None:
-            return (*self.read(None), _NO_FIELDS)
+            return (*self.read(None), None)
         schema, data = stored
         if schema != self.schema:
             data = self._upgraded(schema, data, upgrade)
         state, encoded = self.read(data)
-        if not self._has_fields or encoded == data:
-            return state, encoded, _NO_FIELDS
-        known = self._fields(encoded)
-        unknown = {name: value for name, value in self._fields(data).items() if name not in known}
-        return state, encoded, {**unknown, NOTE: known[NOTE]} if unknown else _NO_FIELDS
+        return state, encoded, None if encoded == data else self._converter.carried(state, data)
 
     def value(self, stored: Tuple[int, bytes], upgrade: Callable[[int, Any], Any]) -> Any:
         """Like `load`, for a value that is not stored again."""
@@ -345,39 +333,34 @@ class Values:
         try:
             return self._converter.create() if stored is None else self._converter.read(stored)
         except Exception as error:
-            raise TypeError(f"{self._owner}: the stored {self._noun} cannot be read: {problem(error)}") from error
+            way_out = "; increase `schema`, and convert it in upgrade()" if "as after a rename" in str(error) else ""
+            raise TypeError(f"{self._owner}: the stored {self._noun} cannot be read: {problem(error)}{way_out}") from error
 
     def _upgraded(self, schema: int, data: bytes, upgrade: Callable[[int, Any], Any]) -> bytes:
-        plain = self._codec.plain(data)
+        plain = result_converter(Any, self._codec.name).read_leniently(data)
         # Hidden from calls such as `Basket(**data)`, unless it names a class.
         note = plain.pop(NOTE) if isinstance(plain, dict) and "class" not in plain.get(NOTE, ["class"]) else None
         converted = upgrade(schema, plain)
         if converted is None:
             text = f"the stored {self._noun} has schema {schema}, the class has {self.schema}, and upgrade() does not convert it"
             raise TypeError(f"{self._owner}: {text}")
-        if note and self._has_fields and isinstance(converted, dict):
+        if note and self._converter.has_records and isinstance(converted, dict):
             converted = {**converted, NOTE: note}
         try:
-            return self._converter.write(converted, reports=False)
+            return self._converter.write(converted, is_lenient=True)
         except Exception as error:
             raise TypeError(f"{self._owner}: what upgrade() returned cannot be read: {problem(error)}") from error
 
-    def complete(self, encoded: bytes, unknown: Dict[str, Any]) -> bytes:
-        """Restores the stored fields that the state's class lacks; another version of the program uses them."""
-        if not unknown:
-            return encoded
-        fields = self._codec.fields(encoded)
-        if fields is None or self._fields(encoded)[NOTE] != unknown[NOTE]:
-            unknown.clear()  # They belong to a value that is gone.
-            return encoded
-        return self._codec.encode({**{name: value for name, value in unknown.items() if name != NOTE}, **fields})
+    def complete(self, value: Any, encoded: bytes, unknown: Optional[Carried]) -> bytes:
+        """Restores the stored members that the classes of a value lack; another version of the program uses them."""
+        return encoded if unknown is None else self._converter.with_carried(value, encoded, unknown)
 
     def read(self, stored: Optional[bytes]) -> Tuple[Any, bytes]:
         """Returns the stored state, or the default, and its re-encoded bytes. These may differ from `stored` if another
         version of the program wrote it.
         """
         state = self._decoded(stored)
-        encoded = self._converter.write(state, stored, reports=False)
+        encoded = self._converter.write(state, stored, is_lenient=True)
         return state, self.default if encoded == self.default else encoded
 
     def changed(self, state: Any, before: Optional[bytes]) -> Optional[bytes]:
@@ -398,7 +381,7 @@ class State(Values):
 
     def _prepare(self, annotation: Any) -> None:
         try:
-            self.default = self._converter.write(self._converter.create(), reports=False)
+            self.default = self._converter.write(self._converter.create(), is_lenient=True)
         except Exception as error:
             text = f"the state {name_of(annotation)} needs a default that can be stored"
             raise TypeError(f"{self._owner}: {text}: {problem(error)}") from error

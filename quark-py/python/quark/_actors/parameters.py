@@ -2,6 +2,7 @@
 
 The payload is ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with keywords, or empty without arguments.
 Keywords stay keywords and omitted parameters stay omitted, because a decorator may look at them or add to them.
+Its shape has the names of the positional arguments, by which `binding` finds their parameters.
 """
 
 import contextlib
@@ -13,11 +14,14 @@ from typing import Any, Callable, NamedTuple, Optional, cast
 import msgspec
 
 from .._runtime.errors import InvalidArgumentError
-from .._values import secrets
+from .._values import secrets, shapes
 from .._values.codecs import Codec, RawCodec
-from .._values.converter import Converter, Role
+from .._values.converter import Converter, Encoded, Role, shape_of
+from .._values.facts import Facts, part
 from .._values.forms import NOTE_BYTES, Place
 from .._values.messages import cut, problem, shortened
+from .._values.shapes import CLOSING, Shape
+from .binding import Names, Slot
 from .refusals import ArgumentsError
 
 #: Positional and keyword arguments.
@@ -30,6 +34,8 @@ FURTHER = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 _NO_NAMES: dict[str, Any] = {}
 _NO_ARGUMENTS: Arguments = ((), _NO_NAMES)
 _OMITTED: Any = object()
+#: The number of shapes that an encoder or a decoder remembers.
+_MAX_SHAPES = 64
 
 
 class _Parameter(NamedTuple):
@@ -58,8 +64,13 @@ class Parameters:
         codec: Codec,
         converter: Callable[[Any, str], Converter],
         optional: Optional[frozenset[str]] = None,
+        facts: Optional[Shape] = None,
     ) -> None:
-        """`optional` is given for a decorated task, and names the parameters that its decorator may supply."""
+        """`optional` is given for a decorated task, and names the parameters that its decorator may supply.
+
+        `facts` are added to the shape of each payload.
+        """
+        self._facts = facts or {}
         self._optional = optional or frozenset()
         self._missing = "is missing" + ("" if optional is None else "; if a decorator supplies it, give it a default")
         self._full_name, self._description, self._signature, self._codec = full_name, description, signature, codec
@@ -84,6 +95,8 @@ class Parameters:
             if given.kind is not given.POSITIONAL_ONLY:
                 self._by_name[name] = parameter
         self._more_values, self._more_names = map(further.get, FURTHER)
+        declared = frozenset(one.name for one in self._declared)
+        self._names = Names([one.name for one in self._by_position], declared, self._more_values is not None)
         self._has_secrets = any(one.converter.has_secrets for one in (*self._declared, *further.values()))
 
     @classmethod
@@ -114,7 +127,7 @@ class Parameters:
         if parameter.default is EMPTY or isinstance(self._codec, RawCodec):
             return None
         try:
-            data = parameter.converter.write(parameter.default, reports=False)
+            data = parameter.converter.write_plain(parameter.default)
             return (data if self._codec.is_json else msgspec.json.encode(self._codec.plain(data))).decode()
         except Exception:  # No caller can send it either.
             return None
@@ -125,49 +138,79 @@ class Parameters:
     def _called(self, name: str) -> Optional[_Parameter]:
         return self._by_name.get(name, self._more_names)
 
-    def encoder(self) -> Encode:
-        """Returns the function that makes a payload. The receiver refuses arguments without a parameter."""
-        codec, is_raw = self._codec, isinstance(self._codec, RawCodec)
+    def encoder(self, has_names: bool = True) -> Encode:
+        """Returns the function that makes a payload. The receiver refuses arguments without a parameter.
+
+        Without `has_names`, positional arguments keep their positions, whatever the receiver calls its parameters.
+        """
+        if isinstance(self._codec, RawCodec):
+            return self._write_raw
+        encode, head_of = self._codec.encode, functools.partial(self._head, has_names)
         simple = [one.converter.simple for one in self._by_position]
         tests = [one.converter.is_plain for one in self._by_position]
-        further = (self._more_values.converter if self._more_values else untyped(codec)).is_plain
+        further = (self._more_values.converter if self._more_values else untyped(self._codec)).is_plain
+        has_defaults = any(one and one.converter.defaults for one in (*self._by_position, self._more_values))
+        plain_head = functools.lru_cache(_MAX_SHAPES)(lambda values: head_of(values, {}))
+        nothing, whole = head_of(0, {}) if self._facts else b"", head_of(len(simple), {})
 
         def payload(values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-            if not values and not names:
-                return b""
-            if is_raw:
-                if names or len(values) > 1:
-                    raise TypeError(f"{self._full_name}: takes one bytes-like argument, without a name")
-                return self._write(0, values[0])
             if not names:
+                if not values:
+                    return nothing
                 try:
                     if [*map(type, values)] == simple:
-                        return codec.encode(values)
+                        return whole + encode(values)
                     for is_plain, value in zip(
                         tests if len(values) <= len(tests) else tests + [further] * len(values), values
                     ):
                         if not is_plain(value):
                             break
                     else:
-                        return codec.encode(values)
+                        if not has_defaults:
+                            return plain_head(len(values)) + encode(values)
                 except Exception:
                     pass  # Raised again below, where the argument is known.
             if "" in names:
                 raise TypeError(f"{self._full_name}: the keyword '' cannot be encoded; give it a name")
-            positions = [msgspec.Raw(self._write(position, value)) for position, value in enumerate(values)]
-            content = {name: msgspec.Raw(self._write(name, value)) for name, value in names.items()}
-            return codec.encode(positions if not names else {"": positions, **content} if values else content)
+            written = {slot: self._write(slot, value) for slot, value in (*enumerate(values), *names.items())}
+            positions = [msgspec.Raw(written[position].data) for position in range(len(values))]
+            content = {name: msgspec.Raw(written[name].data) for name in names}
+            data = encode(positions if not names else {"": positions, **content} if values else content)
+            is_plain = not any(one.types or one.defaults or one.carried for one in written.values())
+            return (plain_head(len(values)) if is_plain else head_of(len(values), written)) + data
 
         return payload
 
-    def _write(self, place: "int | str", value: Any) -> bytes:
-        parameter = self._called(place) if isinstance(place, str) else self._at(place)
+    def _head(self, has_names: bool, values: int, written: Mapping[Slot, Encoded]) -> bytes:
+        """Returns what precedes the encoding of a call with this many positional arguments."""
+        parts = {
+            f".{slot}" if isinstance(slot, str) else str(slot): one.types for slot, one in written.items() if one.types
+        }
+        shape = shape_of({"parts": parts} if parts else None, list(written.values()))
+        if self._description:
+            return shapes.head({**(self._names.shape(values) if has_names else {}), **shape, **self._facts})
+        # Without the receiver's class, only the fields of classes are known to matter.
+        has_records = any(one.defaults is not None for one in written.values())
+        return shapes.head(shape if has_records else {**shape, "foreign": True}) if shape or has_records else b""
+
+    def _write_raw(self, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
+        if names or len(values) > 1:
+            raise TypeError(f"{self._full_name}: takes one bytes-like argument, without a name")
+        return self._write(0, values[0]).data if values else b""
+
+    def _write(self, slot: Slot, value: Any) -> Encoded:
+        parameter = self._called(slot) if isinstance(slot, str) else self._at(slot)
         try:
-            return (parameter.converter if parameter else untyped(self._codec)).write(value)
+            return (parameter.converter if parameter else untyped(self._codec)).encode(value)
         except Exception as error:
-            what = place if isinstance(place, str) else parameter.name if parameter else f"argument {place + 1}"
+            what = slot if isinstance(slot, str) else parameter.name if parameter else f"argument {slot + 1}"
             shown = "…" if parameter and parameter.converter.has_secrets else shortened(value)
             raise TypeError(f"{self._full_name}: {what}={shown} cannot be encoded: {problem(error)}") from error
+
+    def has_names_of(self, payload: bytes) -> bool:
+        """Returns whether the positional arguments of a payload were meant for the parameters at their positions."""
+        names = (shapes.split(payload)[0] or {}).get("names", [])
+        return bool(names == self._names.by_position[: len(names)])
 
     def decoder(self) -> Decode:
         """Returns the function that reads a payload, and raises ``ArgumentsError`` if the arguments do not fit."""
@@ -191,16 +234,29 @@ class Parameters:
         struct = msgspec.defstruct("Arguments", fields, array_like=True, forbid_unknown_fields=True, gc=False)
         decode, as_tuple, starts = self._codec.decoder(struct), msgspec.structs.astuple, self._codec.list_starts
         allows_none = all(one.default is not EMPTY for one in self._declared)
+        has_records, encode = any(one.converter.has_records for one in self._by_position), self._codec.encode
+        #: The shapes of earlier payloads that had no types, and the names of these parameters.
+        usual: set[bytes] = set()
 
         def arguments(payload: bytes) -> Arguments:
-            if not payload and allows_none:
+            data, end = payload, payload.find(CLOSING, 1) + 1 if payload[:1] == CLOSING else 0
+            if end:
+                head, data = payload[:end], payload[end:]
+                if head not in usual:
+                    if "types" in (shapes.split(head)[0] or {}) or not self.has_names_of(head):
+                        return self._read_each(payload)
+                    if len(usual) < _MAX_SHAPES:
+                        usual.add(head)
+            if not data and allows_none:
                 return _NO_ARGUMENTS
-            if payload and payload[0] in starts and payload.find(NOTE_BYTES) < 0:
+            if data and data[0] in starts and data.find(NOTE_BYTES) < 0:
                 try:
-                    values = as_tuple(decode(payload))
+                    values = as_tuple(decode(data))
                     while values and values[-1] is _OMITTED:
                         values = values[:-1]
-                    return values, _NO_NAMES
+                    # Values that encode as they were stored have dropped no member.
+                    if not (end and has_records) or encode(values) == data:
+                        return values, _NO_NAMES
                 except Exception:
                     pass  # Raised again below, where the argument's name is known.
             return self._read_each(payload)
@@ -237,6 +293,10 @@ class Parameters:
             return False
         return all(one.name in given for one in self._declared if self._is_required(one))
 
+    def is_complete(self, values: Sequence[Any], names: Mapping[str, Any]) -> bool:
+        """Returns whether a call leaves no parameter for a decorator to supply."""
+        return all(one.default is not EMPTY or one.name in names for one in self._declared[len(values) :])
+
     def _is_required(self, parameter: _Parameter) -> bool:
         return parameter.default is EMPTY and parameter.name not in self._optional
 
@@ -265,26 +325,56 @@ class Parameters:
         return _NO_ARGUMENTS
 
     def _read_each(self, payload: bytes) -> Arguments:
-        positions, names = self._split(payload)
-        for position, parameter in enumerate(self._declared):
-            has_position = position < min(len(positions), len(self._by_position))
-            has_name = parameter.name in names and parameter.name in self._by_name
-            if has_position and has_name:
-                raise ArgumentsError(f"{self._full_name}: {parameter.name} is given twice")
-            if not has_position and not has_name and self._is_required(parameter):
+        shape, positions, names = self._split(payload)
+        types, is_forced = shape and shape.get("types"), shape is not None and "forced" in shape
+        slots: Sequence[Optional[Slot]] = (
+            self._names.slots(shape, len(positions), names) if shape else range(len(positions))
+        )
+        given: dict[Slot, tuple[Any, Facts]] = {}
+        for index, slot in enumerate(slots):
+            if slot is not None:
+                given[slot] = positions[index], part(types, None, index)
+            elif not is_forced:
+                stored = (shape or {}).get("names", [])
+                raise self._without_parameter(stored[index] if index < len(stored) else None, positions[index])
+        # After a gap, the arguments are passed by keyword.
+        count = next(position for position in range(len(given) + 1) if position not in given)
+        for position in [slot for slot in given if isinstance(slot, int) and slot > count]:
+            if position >= len(self._by_position) or self._by_position[position].name not in self._by_name:
+                raise ArgumentsError(
+                    f"{self._full_name}: an argument before the positional ones is missing; {self._description}"
+                )
+            given[self._by_position[position].name] = given.pop(position)
+        for name, content in names.items():
+            if name in given or (name in self._by_name and name in self._names.by_position[:count]):
+                raise ArgumentsError(f"{self._full_name}: {name} is given twice")
+            if self._called(name) or not is_forced:
+                given[name] = content, part(types, name, -1)
+        for parameter in self._declared[min(count, len(self._by_position)) :]:
+            if self._is_required(parameter) and not (parameter.name in given and parameter.name in self._by_name):
                 raise ArgumentsError(f"{self._full_name}: {parameter.name} {self._missing}")
-        named = {name: self._read(name, self._called(name), content) for name, content in names.items()}
-        return [self._read(None, self._at(position), content) for position, content in enumerate(positions)], named
+        named = {
+            name: self._read(name, self._called(name), *given[name], shape) for name in given if isinstance(name, str)
+        }
+        return [self._read(None, self._at(position), *given[position], shape) for position in range(count)], named
 
-    def _read(self, keyword: Optional[str], parameter: Optional[_Parameter], content: Any) -> Any:
+    def _without_parameter(self, name: Optional[str], content: Any) -> ArgumentsError:
+        value = self._shown(content)
+        given = f"{value} is one argument too many" if name is None else f"{cut(name)}={value} has no parameter"
+        return ArgumentsError(f"{self._full_name}: {given}; {self._description}")
+
+    def _read(
+        self,
+        keyword: Optional[str],
+        parameter: Optional[_Parameter],
+        content: Any,
+        types: Facts,
+        shape: Optional[Shape],
+    ) -> Any:
         if parameter is None:
-            value = self._shown(content)
-            given = (
-                f"{value} is one argument too many" if keyword is None else f"{cut(keyword)}={value} has no parameter"
-            )
-            raise ArgumentsError(f"{self._full_name}: {given}; {self._description}")
+            raise self._without_parameter(keyword, content)
         try:
-            return parameter.converter.read(bytes(content))
+            return parameter.converter.decode(bytes(content), types, shape)
         except Exception as error:
             name = cut(keyword or parameter.name)
             raise ArgumentsError(f"{self._full_name}: {name}={self._shown(content)}: {problem(error)}") from error
@@ -299,16 +389,17 @@ class Parameters:
             value = bytes(content)
         return shortened(value)
 
-    def _split(self, payload: bytes) -> tuple[list[Any], dict[str, Any]]:
-        """Returns the positional and the named arguments, still encoded."""
-        payload = payload.lstrip()
-        if not payload:
-            return [], {}
+    def _split(self, payload: bytes) -> tuple[Optional[Shape], list[Any], dict[str, Any]]:
+        """Returns the shape, and the positional and the named arguments, still encoded."""
         try:
+            shape, payload = shapes.split(payload)
+            payload = payload.lstrip()
+            if not payload:
+                return shape, [], {}
             if payload[0] in self._codec.list_starts:
-                return self._codec.raw_list(payload), {}
+                return shape, self._codec.raw_list(payload), {}
             names = self._codec.raw_dict(payload)
-            return self._codec.raw_list(names.pop("", None) or self._codec.encode([])), names
+            return shape, self._codec.raw_list(names.pop("", None) or self._codec.encode([])), names
         except Exception as error:
             shown = "…" if self._has_secrets else shortened(payload)
             raise ArgumentsError(

@@ -11,6 +11,7 @@ from .._runtime.process import has_async_calls, is_async
 from .._runtime.types import ActorId, Seconds
 from .._values.codecs import CODECS, Codec
 from .._values.messages import shortened
+from .._values.shapes import data_of
 from .base import Actor
 from .collections import Log, collections_of, values_of
 from .encoding import Method, cached, checked, methods_of
@@ -261,7 +262,8 @@ def _collection(kind: Any, declared: Any) -> property:
 
 def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, is_awaited: Optional[bool]) -> Any:
     full_name = f"{actor_type}.{name}"
-    encode, decode = Parameters.unknown(full_name, codec).encoder(), checked(full_name, untyped(codec))
+    encode, read = Parameters.unknown(full_name, codec).encoder(), checked(full_name, untyped(codec))
+    decode = read if codec.name == "raw" else lambda reply: read(data_of(reply))
     return _method(functools.partial(make, full_name, name, codec, encode, decode), is_awaited)
 
 

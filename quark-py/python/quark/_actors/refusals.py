@@ -208,8 +208,10 @@ def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
     message = requests.describe(error)
     kind = vars(type(error)).get("_quark_raised", type(error))
     content = {"type": kind.__name__, "class": _full_name(kind), "text": message.partition(": ")[2]}
-    fields = {name: _encoded(kind, name, value) for name, value in vars(error).items() if not name.startswith("_")}
-    return message, msgspec.json.encode({**content, "fields": fields}), True
+    encoded = {name: _encoded(kind, name, value) for name, value in vars(error).items() if not name.startswith("_")}
+    fields = {name: field for name, (field, _) in encoded.items()}
+    types = {name: facts for name, (_, facts) in encoded.items() if facts}
+    return message, msgspec.json.encode({**content, "fields": fields, **({"types": types} if types else {})}), True
 
 
 def _cause_data(error: BaseException) -> Optional[bytes]:
@@ -235,30 +237,27 @@ def _converter(kind: Type[ActorError], name: str) -> "Converter":
             hint = {**get_type_hints(kind.__init__), **get_type_hints(kind)}.get(name, Any)
         except Exception:
             hint = Any
-        converters[name] = Converter(hint, CODECS["json"], Role.REFUSAL, _Lenient, f"{kind.__name__}.{name}")
+        converters[name] = Converter(hint, CODECS["json"], Role.RESULT)
     return converters[name]
 
 
-class _Lenient:
-    """The owner of the fields of refusals, which are never refused in turn."""
-
-
-def _encoded(kind: Type[ActorError], name: str, value: Any) -> Any:
-    """Encodes a field. One that cannot be encoded becomes text, because the refusal matters more than its fields."""
+def _encoded(kind: Type[ActorError], name: str, value: Any) -> Tuple[Any, Any]:
+    """Returns a field and its facts. One that cannot be encoded becomes text, because the refusal matters more than its fields."""
     import msgspec
 
     from .._values.messages import problem
 
     try:
-        return msgspec.Raw(_converter(kind, name).write(value))
+        encoded = _converter(kind, name).encode(value, is_lenient=True)
+        return msgspec.Raw(encoded.data), encoded.types
     except Exception as error:
         if f"_quark_warned_{name}" not in vars(kind):
             setattr(kind, f"_quark_warned_{name}", True)
             logging.logger("quark.handler").warning("%s.%s arrives as text: %s", kind.__name__, name, problem(error))
     try:
-        return requests.encodable(str(value))
+        return requests.encodable(str(value)), None
     except Exception:
-        return type(value).__name__
+        return type(value).__name__, None
 
 
 def error_from_core(
@@ -292,19 +291,19 @@ def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bo
     attributes = {"message": message, "delivered": delivered, "retryable": retryable, "view_version": None}
     attributes.update(name=name, data=fields, _quark_sent=(message, data))
     if raised is not ActorError:
-        attributes.update(_typed(raised, fields))
+        attributes.update(_typed(raised, fields, sent.get("types", {})))
     error: Any = _restore(raised, True, (text,), attributes)
     return error  # type: ignore[no-any-return]
 
 
-def _typed(kind: Type[ActorError], fields: Dict[str, Any]) -> Dict[str, Any]:
+def _typed(kind: Type[ActorError], fields: Dict[str, Any], types: Dict[str, Any]) -> Dict[str, Any]:
     """Converts fields to their annotated types where possible. Another program version may send other types."""
     import msgspec
 
     typed = {name: value for name, value in fields.items() if not name.startswith("_")}
     for name, value in typed.items():
         try:
-            typed[name] = _converter(kind, name).read(msgspec.json.encode(value))
+            typed[name] = _converter(kind, name).decode(msgspec.json.encode(value), types.get(name), None)
         except Exception:
             pass
     return typed

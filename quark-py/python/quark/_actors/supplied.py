@@ -38,23 +38,27 @@ class Supplied:
     def of_call(self, values: Sequence[Any], names: Mapping[str, Any]) -> Parameters:
         return next((way for way in self._ways if way.takes(values, names)), self.all())
 
-    def encoder(self) -> Encode:
-        encoders = {way: way.encoder() for way in self._ways}
-        return lambda values, names: encoders[self.of_call(values, names)](values, names)
+    def encoder(self, has_names: bool = True) -> Encode:
+        encoders = {way: (way.encoder(has_names=False), way.encoder(has_names)) for way in self._ways}
+
+        def payload(values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
+            way = self.of_call(values, names)
+            # Names that are only guessed could send an argument to another parameter than its position does.
+            return encoders[way][way.is_complete(values, names)](values, names)
+
+        return payload
 
     def decoder(self) -> Decode:
-        first, *others = (way.decoder() for way in self._ways)
+        decoders = {way: way.decoder() for way in self._ways}
 
         def arguments(payload: bytes) -> Arguments:
-            try:
-                return first(payload)
-            except ArgumentsError:
-                for decode in others:
-                    try:
-                        return decode(payload)
-                    except ArgumentsError:
-                        continue
-                raise
+            errors = []
+            for way in sorted(self._ways, key=lambda way: not way.has_names_of(payload)):
+                try:
+                    return decoders[way](payload)
+                except ArgumentsError as error:
+                    errors.append(error)
+            raise errors[0]
 
         return arguments
 

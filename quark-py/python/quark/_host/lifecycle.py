@@ -354,7 +354,7 @@ class Runner:
         if state is None:
             return None, end
         actor._quark_stored = state  # Set now: the next turn may begin on another thread before this step returns.
-        return self.state.complete(state, actor._quark_unknown), end
+        return self.state.complete(actor._quark_state, state, actor._quark_unknown), end
 
     def save(self, actor: Any) -> Awaitable[None]:
         """Stores the state in the middle of a turn."""
@@ -380,7 +380,7 @@ class Runner:
             actor._quark_collections.write_changed()
         actor._quark_stored = None  # Remains unknown if the save fails or its wait is cancelled.
         try:
-            yield None if state is None else self.state.complete(state, actor._quark_unknown)
+            yield None if state is None else self.state.complete(actor._quark_state, state, actor._quark_unknown)
         except QuarkError as error:
             raise own(error)
         actor._quark_stored = before if state is None else state

@@ -54,7 +54,7 @@ class _ExternalTask(Task[Any, Any]):
         arguments = list(given.arguments.items())
         while arguments and arguments[-1][1] is None and arguments[-1][0] not in passed:
             arguments.pop()
-        return self._definition.method.payload([value for _, value in arguments], {})
+        return self._definition.method.payload_without_names([value for _, value in arguments], {})
 
 
 class _Decorator:

@@ -17,8 +17,10 @@ import msgspec
 
 from . import containers, forms, models, records
 from .annotations import field_hints, is_protocol, resolved, special_form, substituted, type_arguments
+from .classes import WITH_TEXT, family_of
 from .codecs import Codec
 from .comparison import field_names
+from .facts import Facts
 from .forms import Converted, Form
 from .messages import Unfit
 from .unions import Union
@@ -36,8 +38,6 @@ _CONCRETE: Dict[Any, Any] = {
     **dict.fromkeys([abc.Set, abc.MutableSet], set),
     **dict.fromkeys([abc.Mapping, abc.MutableMapping], dict),
 }
-#: Modules whose classes are created from their own text.
-_WITH_TEXT = ("pathlib", "ipaddress", "fractions", "zoneinfo")
 _MAPPINGS = (collections.Counter, collections.defaultdict, collections.OrderedDict, dict)
 #: Only an alias such as ``type A[T] = list[A[list[T]]]`` nests its arguments deeper.
 _MAX_DEPTH = 16
@@ -113,7 +113,7 @@ class Catalog:
         found = self._record(annotation, cls) or self._collection(annotation, cls, arguments)
         found = found or self._converted(annotation, cls)
         if found is None and not is_protocol(cls) and cls.__module__ not in ("builtins", "collections.abc"):
-            if inspect.isabstract(cls) or any(field_names(one) is not None for one in records.family_of(cls)):
+            if inspect.isabstract(cls) or any(field_names(one) is not None for one in family_of(cls)):
                 return records.Base(self, annotation, cls)
         return found or forms.Unsupported(self, annotation, cls)
 
@@ -180,7 +180,7 @@ class Catalog:
             return self._of_numpy(cls)
         if hasattr(cls, "__get_pydantic_core_schema__") or module == "pydantic_core":
             return models.Adapted(self, annotation, cls)
-        if module in _WITH_TEXT or (issubclass(cls, os.PathLike) and hasattr(cls, "joinpath")):
+        if module in WITH_TEXT or (issubclass(cls, os.PathLike) and hasattr(cls, "joinpath")):
             return Converted(self, cls, text, str)
         if cls is complex:
             return Converted(self, cls, text, lambda number: repr(number).strip("()"))
@@ -223,22 +223,31 @@ def _example(default: Optional[Callable[[], Any]]) -> Any:
 
 
 class _Range(Converted):
-    """Its start, stop and step. If its reader makes no range of these, the second attempt writes its numbers."""
+    """Its start, stop and step. Without an annotation these are a fact, and other readers get its numbers."""
 
     def take_apart(self, value: Any, writing: forms.Writing) -> Any:
-        writing.needs_care |= not writing.is_typed
-        if writing.is_typed or not writing.is_careful or not writing.knows_reader:
+        if writing.is_typed:
             return super().take_apart(value, writing)
         if value[_MAX_NUMBERS:]:
             raise Unfit(f"the range has more than {_MAX_NUMBERS:,} numbers; annotate it as range")
-        return list(value)
+        return writing.tagged(list(value), {"range": [value.start, value.stop, value.step]})
+
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        return range(*facts["range"]) if facts and "range" in facts else super().put_together(data, facts)
 
 
 class _Array(Converted):
-    """A NumPy array: its type, shape and items. Where nothing would make an array of these, it is a nested list."""
+    """A NumPy array: its type, shape and items. Without an annotation it is a nested list, and the others are facts."""
 
     def take_apart(self, value: Any, writing: forms.Writing) -> Any:
-        return super().take_apart(value, writing) if writing.is_typed else self.stored.dump(value.tolist(), writing)
+        if writing.is_typed:
+            return super().take_apart(value, writing)
+        return writing.tagged(self.stored.dump(value.tolist(), writing), {"array": {**_array_members(value), "items": None}})
+
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        if facts and "array" in facts:
+            return _array({**facts["array"], "items": self.stored.load(data, {"parts": facts.get("parts", {})})})
+        return super().put_together(data, facts)
 
 
 def _array_members(array: Any) -> Dict[str, Any]:

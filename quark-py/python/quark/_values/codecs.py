@@ -1,10 +1,11 @@
 """The encodings: JSON, MessagePack and plain bytes."""
 
 from collections import deque
-from typing import Any, Callable, Dict, FrozenSet, List, Optional
+from typing import Any, Callable, Dict, FrozenSet, List, Optional, Tuple
 
 import msgspec
 
+from .facts import Facts, separated
 from .messages import Unfit, name_of
 
 Decode = Callable[[Any], Any]
@@ -47,6 +48,16 @@ class Codec:
         self.list_starts = list_starts
         self.plain = self.decoder(Any)
         self.raw_list, self.raw_dict = self.decoder(List[msgspec.Raw]), self.decoder(Dict[str, msgspec.Raw])
+        self.raw_map = self.decoder(Dict[Any, msgspec.Raw])
+        #: Like `plain`, for what is encoded again: numbers keep all their digits.
+        self.exact: Decode = msgspec.json.Decoder(float_hook=msgspec.Raw).decode if self.is_json else self.plain
+        #: The classes that come back without an annotation.
+        self.plain_types = frozenset([type(None), bool, int, float, str, list, dict, *([] if self.is_json else [bytes])])
+
+    def with_facts(self, dumped: Any) -> Tuple[bytes, Facts]:
+        """Encodes a dumped value that may have tags."""
+        plain, facts = separated(dumped)
+        return self.encode(plain), facts
 
     def decoder(self, kind: Any) -> Decode:
         decode: Decode = self._module.Decoder(kind, dec_hook=_from_plain).decode

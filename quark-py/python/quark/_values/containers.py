@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional,
 import msgspec
 
 from .._runtime.properties import cached_property
-from .forms import Code, Converted, Form, Place, Time, Writing, Zones, indented, require, unwrapped
+from . import classes
+from .facts import Facts, part, separated
+from .forms import NOTE, Code, Converted, Form, Place, Time, Writing, indented, require, unwrapped
 from .messages import Unfit, shortened, within
 from .records import Record
 
@@ -26,7 +28,20 @@ def _each(convert: Callable[[Any, Any], Any], forms: Iterable[Form], items: Iter
     return found
 
 
-class Items(Form):
+def _loaded(forms: Iterable[Form], items: List[Any], facts: Facts) -> List[Any]:
+    return _each(lambda form, item: form.load(bytes(item[1]), part(facts, None, item[0])), forms, enumerate(items))
+
+
+class Container(Form):
+    """A collection. A value of another class that its annotation allows, such as a tuple for a ``Sequence``, keeps that class."""
+
+    is_exact = True
+
+    def admits(self, cls: type) -> bool:
+        return issubclass(cls, get_origin(self.annotation) or self.annotation) and not issubclass(cls, (str, bytes))
+
+
+class Items(Container):
     """A collection of any length, stored as an array."""
 
     def __init__(self, catalog: "Catalog", annotation: Any, cls: Any, item: Form) -> None:
@@ -49,11 +64,10 @@ class Items(Form):
     def _is_exact(self, value: str, code: Code) -> str:
         return f"type({value}) is {code.name(self.cls)}" if self._is_builtin else "False"
 
-    def dump(self, value: Any, writing: Writing) -> Any:
-        if not isinstance(value, self.cls) and isinstance(value, (list, tuple, set, frozenset, deque)):
-            writing.is_sure = False
-            return Items.take_apart(self, value, writing)
-        return super().dump(value, writing)
+    def form_of(self, cls: type) -> Form:
+        if not issubclass(cls, (list, tuple, set, frozenset, deque)) or hasattr(cls, "_fields"):
+            return super().form_of(cls)
+        return (Deque if issubclass(cls, deque) else Items)(self.catalog, cls, cls, self._item)
 
     def vouches_for(self, value: Any) -> bool:
         return type(value) is self.cls and self.cls in (list, tuple)
@@ -61,12 +75,12 @@ class Items(Form):
     def take_apart(self, value: Any, writing: Writing) -> Any:
         return _each(lambda form, item: form.dump(item, writing), [self._item] * len(value), value)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
-        return self.cls(self._items(data, zones))
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        return self.cls(self._items(data, facts))
 
-    def _items(self, data: bytes, zones: Zones) -> List[Any]:
+    def _items(self, data: bytes, facts: Facts) -> List[Any]:
         items = self.codec.raw_list(data)
-        return _each(lambda form, item: form.load(bytes(item), zones), [self._item] * len(items), items)
+        return _loaded([self._item] * len(items), items, facts)
 
 
 class Deque(Items):
@@ -81,17 +95,20 @@ class Deque(Items):
 
     def take_apart(self, value: Any, writing: Writing) -> Any:
         items = super().take_apart(value, writing)
-        is_array = value.maxlen == self._maxlen or not writing.is_typed or writing.is_in_model
-        return items if is_array else {"maxlen": value.maxlen, "items": items}
+        if value.maxlen == self._maxlen:
+            return items
+        is_array = not writing.is_typed or writing.is_in_model
+        return writing.tagged(items, {"maxlen": value.maxlen}) if is_array else {"maxlen": value.maxlen, "items": items}
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         fields = self.codec.fields(data)
         if fields is not None and fields.keys() == {"maxlen", "items"}:
-            return self.cls(self._items(bytes(fields["items"]), zones), self.codec.plain(fields["maxlen"]))
-        return self.cls(self._items(data, zones), self._maxlen)
+            items = self._items(bytes(fields["items"]), part(facts, "items", 1))
+            return self.cls(items, self.codec.plain(fields["maxlen"]))
+        return self.cls(self._items(data, facts), (facts or {}).get("maxlen", self._maxlen))
 
 
-class Positions(Form):
+class Positions(Container):
     """A tuple with a form for each position, or a named tuple."""
 
     def __init__(self, catalog: "Catalog", annotation: Any, cls: Any, find: Callable[[], Sequence[Form]]) -> None:
@@ -122,15 +139,15 @@ class Positions(Form):
         forms = [*self._forms, *[self.catalog.anything] * len(value)]
         return _each(lambda form, item: form.dump(item, writing), forms, value)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         items, most = self.codec.raw_list(data), len(self._forms)
         if not most - len(getattr(self.cls, "_field_defaults", ())) <= len(items) <= most:
             raise Unfit(f"expected array of length {most}, got {len(items)}")
-        values = _each(lambda form, item: form.load(bytes(item), zones), self._forms, items)
+        values = _loaded(self._forms, items, facts)
         return tuple(values) if self.cls is tuple else self.cls(*values)
 
 
-class Entries(Form):
+class Entries(Container):
     """A mapping. It is stored as an object, or as an array of pairs if the keys cannot be those of an object."""
 
     def __init__(self, catalog: "Catalog", annotation: Any, cls: Any, key: Form, item: Form, example: Any) -> None:
@@ -194,14 +211,11 @@ class Entries(Form):
     def create(self) -> Any:
         return self.cls(self._factory) if self.cls is defaultdict else self.cls()
 
-    def dump(self, value: Any, writing: Writing) -> Any:
-        if not isinstance(value, self.cls) and isinstance(value, dict):
-            writing.is_sure = False
-            return self.take_apart(value, writing)
-        return super().dump(value, writing)
+    def form_of(self, cls: type) -> Form:
+        return Entries(self.catalog, cls, cls, self._key, self._item, None) if issubclass(cls, dict) else super().form_of(cls)
 
     def vouches_for(self, value: Any) -> bool:
-        return type(value) is self.cls is dict and self._key.cls in (str, int)
+        return type(value) is self.cls is dict and (self._key.cls in (str, int) or all(type(key) is str for key in value))
 
     def take_apart(self, value: Any, writing: Writing) -> Any:
         pairs = []
@@ -210,48 +224,83 @@ class Entries(Form):
                 pairs.append((self._key.dump(key, writing), self._item.dump(item, writing)))
             except Exception as error:
                 raise within(f"[{shortened(key)}]", error) from error
-        odd = [key for key, (dumped, _) in zip(value, pairs) if type(dumped) is not str and not self._is_key(dumped)]
-        if not odd:
-            entries = dict(pairs)
-            if len(entries) < len(pairs):
-                raise Unfit("two keys would become one; give all keys one type")
-            return entries
-        if writing.is_typed and self._key is not self.catalog.anything:
-            return pairs
-        if not self.codec.is_json:
-            return {key: item for key, (_, item) in zip(value, pairs)}
-        kind = type(odd[0]).__name__
-        raise Unfit(f"a key of the type {kind} needs an annotation, as in dict[{kind}, …]")
+        facts: Dict[str, Any] = {}
+        factory = getattr(value, "default_factory", None)
+        if isinstance(value, defaultdict) and factory is not self._factory and isinstance(factory, (type, type(None))):
+            facts["factory"] = factory and classes.stored_name(factory)
+        keys, key_facts = self._keys([key for key, _ in pairs], writing)
+        if keys is None:
+            is_told = writing.is_typed and not self._has_simple_keys
+            return writing.tagged(pairs, facts if is_told else {**facts, "pairs": True})
+        if key_facts:
+            facts["keys"] = key_facts
+        if NOTE in value and not writing.is_lenient:
+            facts["has_no_note"] = True
+        return writing.tagged({key: item for key, (_, item) in zip(keys, pairs)}, facts)
+
+    def _keys(self, dumped: List[Any], writing: Writing) -> Tuple[Optional[List[Any]], Facts]:
+        """Returns the keys of an object, and their facts; None if these cannot be the keys of one."""
+        keys, facts = separated(dumped)
+        if all(type(key) is str for key in keys):
+            return keys if len(set(keys)) == len(keys) else None, facts
+        if not all(type(key) is str or self._is_key(key) for key in keys):
+            return None, None
+        texts = [self.codec.encode(key) for key in keys]
+        if len({text.strip(b'"') if self.codec.is_json else text for text in texts}) < len(keys):
+            return None, None
+        if self.codec.is_json and (facts or not self._has_simple_keys or unwrapped(self._key).cls is object):
+            numbers = [writing.tagged(key, {} if text[:1] == b'"' else {"number": True}) for key, text in zip(dumped, texts)]
+            facts = separated(numbers)[1]
+        return keys, facts
 
     def _is_key(self, dumped: Any) -> bool:
         if self.codec.is_json:
             return type(dumped) is not bool and (isinstance(dumped, _KEYS) or self.catalog.is_scalar(type(dumped)))
         return type(dumped).__hash__ is not None
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
-        if data[0] in self.codec.list_starts and not (self._has_simple_keys and self.codec.is_json):
-            pairs = [self.codec.raw_list(pair) for pair in self.codec.raw_list(data)]
-            entries = [(self._key.load(bytes(key), zones), item) for key, item in pairs]
-        else:
-            entries = [(self._as_key(key, zones), item) for key, item in self._object(data).items()]
-        found = self.create()
-        for key, item in entries:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        found, told = self.create(), facts or {}
+        if "factory" in told and isinstance(found, defaultdict):
+            found.default_factory = told["factory"] and classes.called(told["factory"])
+            if told["factory"] and found.default_factory is None:
+                raise classes.unknown(told["factory"])
+        is_pairs = data[0] in self.codec.list_starts and ("pairs" in told or not (self._has_simple_keys and self.codec.is_json))
+        for key, item, inner in self._pairs(data, facts) if is_pairs else self._members(data, facts):
             try:
-                found[key] = self._item.load(bytes(item), zones)
+                found[key] = self._item.load(bytes(item), inner)
             except Exception as error:
                 raise within(f"[{shortened(key)}]", error) from error
         return found
+
+    def _pairs(self, data: bytes, facts: Facts) -> Iterable[Tuple[Any, Any, Facts]]:
+        for index, pair in enumerate(self.codec.raw_list(data)):
+            (key, item), inner = self.codec.raw_list(pair), part(facts, None, index)
+            yield self._key.load(bytes(key), part(inner, None, 0)), item, part(inner, None, 1)
+
+    def _members(self, data: bytes, facts: Facts) -> Iterable[Tuple[Any, Any, Facts]]:
+        if not facts:
+            return [(self._as_key(key, None), item, None) for key, item in self._object(data).items()]
+        stored, of_keys = self.codec.raw_map(data), {**facts, "parts": facts.get("keys", {}).get("parts", {})}
+        if "keys" in facts:
+            keys = [self._told_key(name, part(of_keys, None, index)) for index, name in enumerate(stored)]
+        else:
+            keys = [self._as_key(key, part(of_keys, None, 0)) for key in self._object(data)]
+        return [(key, stored[name], part(facts, name, index)) for index, (key, name) in enumerate(zip(keys, stored))]
+
+    def _told_key(self, name: Any, facts: Facts) -> Any:
+        is_number = facts is not None and "number" in facts and self._key.cls is not str
+        return self._key.load(name.encode() if is_number else self.codec.encode(name), facts)
 
     @cached_property
     def _object(self) -> Callable[[bytes], Dict[Any, Any]]:
         key = unwrapped(self._key)
         stored: Any = (key.stored if isinstance(key, Converted) else self._key).annotation
         kinds: Any = Dict
-        return self.codec.decoder_if_any(kinds[stored, msgspec.Raw]) or self.codec.decoder(Dict[Any, msgspec.Raw])
+        return self.codec.decoder_if_any(kinds[stored, msgspec.Raw]) or self.codec.raw_map
 
-    def _as_key(self, key: Any, zones: Zones) -> Any:
-        is_decoded = self._key.native is not None and not (zones and isinstance(unwrapped(self._key), Time))
-        return key if is_decoded else self._key.load(self.codec.encode(key), zones)
+    def _as_key(self, key: Any, facts: Facts) -> Any:
+        is_decoded = self._key.native is not None and not (facts and isinstance(unwrapped(self._key), Time))
+        return key if is_decoded else self._key.load(self.codec.encode(key), facts)
 
 
 _KEYS = (int, float, datetime.date, datetime.time)

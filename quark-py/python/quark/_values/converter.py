@@ -1,33 +1,38 @@
-"""Encodes the values of one state, parameter or result, and reports those that would not come back the same."""
+"""Encodes the values of one state, parameter or result, and refuses those that would not come back the same."""
 
 import enum
 import functools
-from typing import Any, Callable, List, Optional, Set, Tuple
+from typing import Any, Callable, Iterator, List, NamedTuple, Optional, Sequence, Tuple
 
 from .._runtime import logging
-from . import secrets
+from . import secrets, shapes
+from .carried import Carried
 from .catalog import Catalog
-from .codecs import Codec, Decode, RawCodec
-from .comparison import Difference, differences
+from .codecs import Codec, RawCodec
+from .comparison import check_same, differs
+from .facts import LENIENT, Facts
 from .forms import NOTE_BYTES, Place, Unsupported, Writing, unwrapped
-from .messages import Unfit, as_unfit, problem
-from .records import Record
+from .members import Default, Objects, Stored, check_known, defaults_of
+from .messages import Unfit, UnfitResult, as_unfit, problem, shortened
+from .records import Record, TypedDict
+from .shapes import BLANK, OPENING, Shape
 from .unions import Union
 
 _catalog = functools.lru_cache(maxsize=None)(Catalog)
 
 
 class Role(enum.Enum):
+    """What values are. The reader of an argument or a step refuses an unknown member, and the others only one that was renamed."""
+
     STATE = "state"
     ARGUMENT = "argument"
+    #: The result of a step, or the value of a signal.
+    STEP = "step"
     RESULT = "result"
-    REFUSAL = "refusal"
 
 
 def warn(owner: Any, text: str) -> None:
-    """Logs a warning about an actor class, or raises ``TypeError`` if the class has ``exact_values``."""
-    if getattr(owner, "exact_values", False) is True:
-        raise TypeError(text)
+    """Logs a warning about an actor class."""
     if _is_task(owner):  # Its first start and each worker look at it.
         logging.warn_once(text, "%s", text)
     else:
@@ -38,33 +43,49 @@ def _is_task(owner: Any) -> bool:
     return hasattr(owner, "_quark_task")
 
 
-class Converter:
-    """Converts the values of one annotation.
+class Encoded(NamedTuple):
+    """A value, and what its shape has to tell."""
 
-    A value that would lose content raises an error. One that comes back in another form causes one warning for each
-    field and kind of change, which begins with `subject`, or an error if the class `owner` has ``exact_values``. Without an owner, the
-    receiver's annotation is unknown, so the form does not matter.
-    """
+    data: bytes
+    types: Facts = None
+    #: None if the value has no class with fields.
+    defaults: Optional[Sequence[Default]] = None
+    #: The members that a dict has beyond the class that it was given for.
+    carried: Sequence[str] = ()
+
+
+def shape_of(types: Facts, values: Sequence[Encoded]) -> Shape:
+    """Returns the shape of one value, or of the arguments of a call."""
+    defaults = {one.key: one.plain for value in values for one in value.defaults or () if one.encoded in value.data}
+    carried = [name for value in values for name in value.carried]
+    return {name: fact for name, fact in (("types", types), ("defaults", defaults), ("carried", carried)) if fact}
+
+
+class Converter:
+    """Converts the values of one annotation. Warnings about the annotation begin with `subject`, and belong to the class `owner`."""
 
     def __init__(self, annotation: Any, codec: Codec, role: Role, owner: Any = None, subject: str = "") -> None:
         self._codec, self._role, self._owner, self._subject = codec, role, owner, subject
-        self._warned: Set[Any] = set()
-        is_raw = isinstance(codec, RawCodec)
+        self._is_raw = is_raw = isinstance(codec, RawCodec)
         self._form = form = _catalog(codec, role is Role.ARGUMENT).form(bytes if is_raw else annotation)
         within = form.reachable()
         #: True if encoded values must not appear in messages.
-        self.has_secrets = any(part.is_secret for part in within)
+        self.has_secrets = form.has_secrets
+        self.has_records = any(isinstance(part, Record) for part in within)
+        self.is_annotated = unwrapped(form) is not form.catalog.anything
         self._has_models = any(part.is_opaque for part in within)
         self._trusts_equality = all(part.has_full_equality for part in within)
-        #: msgspec's decoder, if it is right for data without notes.
+        self._objects = Objects(form.catalog, any(isinstance(part, TypedDict) for part in within))
+        #: msgspec's decoder, if it is right for data without notes and facts.
         self.native = codec.decoder(annotation) if is_raw else form.native
-        self.read: Decode = self.native if self.native and is_raw else self._reader()
         self._fits: Callable[[Any], bool] = (lambda value: True) if is_raw else form.fits
         self._needs_care = form.needs_care
         #: The annotated class if each of its values is plain, which spares the most common calls a test.
-        self.simple = form.cls if form.cls in (int, str, bool) else type(None) if form is form.catalog.anything else None
+        self.simple = form.cls if form.cls in (int, str, bool) else None if self.is_annotated else type(None)
         #: Tests whether msgspec alone encodes a value rightly. May raise.
         self.is_plain: Callable[[Any], bool] = (lambda value: False) if self._needs_care else self._fits
+        #: Those of the annotated classes; None if there are no such classes.
+        self.defaults = defaults_of(frozenset([form])) if self.has_records else None
 
     def secret_places(self, *whole: str) -> List[str]:
         """See `secrets.places`."""
@@ -96,101 +117,167 @@ class Converter:
         form = unwrapped(self._form)
         return not all(isinstance(unwrapped(one), Unsupported) for one in (form.members if isinstance(form, Union) else [form]))
 
-    @property
-    def has_fields(self) -> bool:
-        """True if values are objects with declared fields, or None."""
-        form = unwrapped(self._form)
-        return all(isinstance(unwrapped(one), Record) for one in (form.members if isinstance(form, Union) else [form]))
-
     def create(self) -> Any:
         """Returns the default value of the type."""
         return self._form.create()
 
-    def _reader(self) -> Decode:
-        native, load = self.native, self._form.load
-        if native is None:
-            return load
-        # `in` would take several times as long: it first tries the note as a number, and raises an error within.
-        return lambda data: native(data) if data.find(NOTE_BYTES) < 0 else load(data)
+    def read(self, stored: bytes) -> Any:
+        """Decodes what `write` has returned, or an encoding without a shape."""
+        if not stored.startswith(OPENING) or self._is_raw:
+            return self._load(stored, None)
+        shape, data = shapes.split(stored)
+        assert shape is not None
+        if "unfit" in shape:
+            raise Unfit(shape["unfit"])
+        return self.decode(data, shape.get("types"), shape)
 
-    def write(self, value: Any, before: Optional[bytes] = None, reports: bool = True) -> bytes:
-        """Encodes a value. `before` is an earlier result. Without `reports`, differences are accepted in silence."""
+    def read_leniently(self, stored: bytes) -> Any:
+        """Like `read`, but a value whose class is unknown stays plain."""
+        shape, data = (None, stored) if self._is_raw else shapes.split(stored)
+        return self._load(data, {**shape["types"], LENIENT: True} if shape and "types" in shape else None)
+
+    def decode(self, data: bytes, types: Facts, shape: Optional[Shape]) -> Any:
+        """Decodes a value with these facts. If it has a `shape`, no member may be dropped that its writer knew."""
+        value = self._load(data, types)
+        if shape is not None and (self.has_records or types) and "forced" not in shape and "foreign" not in shape:
+            allows_new = self._role in (Role.STATE, Role.RESULT)
+            check_known(self._objects_unless_known(value, data, types), shape, allows_new)
+        return value
+
+    def _load(self, data: bytes, types: Facts) -> Any:
+        # `in` would take several times as long: it first tries the note as a number, and raises an error within.
+        if self.native and not types and (self._is_raw or data.find(NOTE_BYTES) < 0):
+            return self.native(data)
+        return self._form.load(data, types)
+
+    def _objects_unless_known(self, value: Any, data: bytes, types: Facts) -> Iterator[Stored]:
+        """Returns the objects of a value; none if it has all stored members, which is usual and quickly shown."""
+        try:
+            if self._codec.encode(value) == data:
+                return iter(())
+        except Exception:
+            pass  # It has parts that only their forms can encode.
+        return self._objects.within(value, self._codec.exact(data), types)
+
+    def carried(self, value: Any, stored: bytes) -> Optional[Carried]:
+        """Returns the stored members that the classes of a value do not know, if there are any."""
+        shape, data = (None, stored) if self._is_raw else shapes.split(stored)
+        types = shape and shape.get("types") or None
+        return Carried(self._objects_unless_known(value, data, types)) or None if self.has_records or types else None
+
+    def with_carried(self, value: Any, written: bytes, carried: Carried) -> bytes:
+        """Adds the members that the classes of a value do not know to what `write` has returned for it."""
+        shape, data = shapes.split(written)
+        plain, types = self._codec.exact(data), (shape or {}).get("types")
+        types, names = carried.add_to(self._objects.within(value, plain, types), types)
+        return shapes.head(shape_of(types, [Encoded(b"", carried=names)])) + self._codec.encode(plain) if names else written
+
+    def write(self, value: Any, before: Optional[bytes] = None, is_lenient: bool = False) -> bytes:
+        """Encodes a value, with its shape. `before` is an earlier result. With `is_lenient`, it need not come back the same."""
+        data = self._exact(value, before)
+        if data is not None and (not self.has_records or self._role is Role.RESULT):
+            return data
+        if data is not None and self._role is Role.STATE:
+            return BLANK + data
+        encoded = self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.defaults)
+        return self._joined(encoded, self._role is not Role.RESULT)
+
+    def write_plain(self, value: Any) -> bytes:
+        """Encodes a value for those who get only its plain form."""
+        return self.encode(value, is_lenient=True).data
+
+    def result(self, value: Any) -> bytes:
+        """Encodes the result of a job or a step, or raises ``UnfitResult``."""
+        try:
+            return self._joined(self.encode(value), True)
+        except Exception as error:
+            text = f"the result{'' if self.has_secrets else f' {shortened(value)}'} cannot be stored: {problem(error)}"
+        stored = shapes.in_place_of_result(text)
+        if self.is_annotated and not self.has_secrets:
+            try:
+                stored = Converter(Any, self._codec, self._role).result(value)
+            except UnfitResult:
+                pass
+        raise UnfitResult(text, stored, self.is_annotated)
+
+    def _joined(self, encoded: Encoded, is_stored: bool) -> bytes:
+        if not encoded.types and (encoded.defaults is None or not is_stored):
+            return encoded.data
+        shape = shape_of(encoded.types, [encoded._replace(defaults=None) if self._role is Role.STATE else encoded])
+        if encoded.defaults is None and not self.is_annotated:
+            shape["foreign"] = True
+        return shapes.head(shape) + encoded.data
+
+    def encode(self, value: Any, is_lenient: bool = False) -> Encoded:
+        """Encodes a value whose shape is written by the caller."""
+        data = self._exact(value, None)
+        return self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.defaults)
+
+    def _exact(self, value: Any, before: Optional[bytes]) -> Optional[bytes]:
+        """Encodes a value that has exactly the annotated types, and that the code of its classes leaves as it is."""
         try:
             if self._fits(value):
                 data = self._codec.encode(value)
                 if not self._needs_care or self._comes_back(value, data, before):
                     return data
         except Exception:
-            if isinstance(self._codec, RawCodec):
-                raise  # Other errors are raised again below, with their place.
-        data, found = self._best_attempt(value)
-        for difference in sorted(found, key=lambda one: not one.is_loss) if reports else ():
-            self._report(difference)
-        return data
+            if self._is_raw:
+                raise  # Other errors are raised again later, with their place.
+        return None
 
     def _comes_back(self, value: Any, data: bytes, before: Optional[bytes]) -> bool:
-        """Tests what the code of its classes does to a value that has the right types."""
         if self._has_models:  # Their encoding may leave fields out.
-            got = self.read(data)
-            return bool(got == value) and self._fits(got) if self._trusts_equality else not differences(value, got)
-        return data == before or self._codec.encode(self.read(data)) == data
+            got = self._load(data, None)
+            return bool(got == value) and self._fits(got) if self._trusts_equality else not differs(value, got)
+        return (before is not None and data == shapes.data_of(before)) or self._codec.encode(self._load(data, None)) == data
 
-    def _best_attempt(self, value: Any) -> Tuple[bytes, List[Difference]]:
-        """Encodes a value, and once more with care if that may help. Returns the data and how it comes back."""
-        best: Optional[Tuple[bytes, List[Difference]]] = None
-        unreadable: Optional[bytes] = None
-        failure: Optional[Exception] = None
+    def _taken_apart(self, value: Any, is_lenient: bool) -> Encoded:
+        """Encodes a value by its forms, and once more with care if that may help."""
+        unreadable: Optional[Encoded] = None
+        changed: Optional[Tuple[Encoded, Unfit]] = None
         for is_careful in (False, True):
-            writing, data = Writing(is_careful, self._role in (Role.RESULT, Role.REFUSAL), self._owner is not None), None
+            writing, encoded = Writing(is_careful, self._role is Role.RESULT, is_lenient), None
             try:
-                data = self._codec.encode(self._form.dump(value, writing))
+                encoded = self._dumped(value, writing)
                 if writing.is_sure and not writing.needs_care:
-                    return data, []
-                got = self.read(data)
+                    return encoded
+                got = self._load(encoded.data, encoded.types)
             except Exception as error:
-                failure, unreadable = error, data or unreadable
+                failure, unreadable = error, encoded or unreadable
             else:
-                found = differences(value, got)
-                if best is None or not _has_loss(found) or _has_loss(best[1]):
-                    best, failure = (data, found), None
-                if not found:
-                    break
+                try:
+                    check_same(value, got)
+                    return encoded._replace(carried=self._further_members(got, encoded))
+                except Unfit as difference:
+                    changed = encoded, difference
             if not writing.needs_care:
                 break
-        if best is not None and (failure is None or not _has_loss(best[1])):
-            return best
-        assert failure is not None
-        if best is not None or unreadable is None:
+        if changed is not None:
+            if is_lenient:
+                return changed[0]
+            raise changed[1]
+        if unreadable is None:
             raise failure
-        if self._role in (Role.ARGUMENT, Role.RESULT):
-            return unreadable, []  # The receiver, whose annotation may differ, accepts or refuses it.
-        unfit = self._explained(value, failure)
-        if self._role is Role.STATE:
-            raise unfit from failure
-        return unreadable, [Difference(f"it arrives as plain values: {unfit.text}", False, unfit.place)]
+        if self.is_annotated and (self._role is Role.ARGUMENT or (is_lenient and self._role is Role.RESULT)):
+            return unreadable  # The receiver, whose annotation may differ, accepts or refuses it.
+        raise self._explained(value, failure) from failure
+
+    def _dumped(self, value: Any, writing: Writing) -> Encoded:
+        dumped = self._form.dump(value, writing)
+        data, types = self._codec.with_facts(dumped) if writing.has_tags else (self._codec.encode(dumped), None)
+        return Encoded(data, types, defaults_of(frozenset([self._form, *writing.records])) if writing.records else self.defaults)
+
+    def _further_members(self, got: Any, encoded: Encoded) -> List[str]:
+        """Returns the members that a class ignores in a dict which was given for it."""
+        found = self._objects_unless_known(got, encoded.data, encoded.types) if self.has_records else ()
+        return sorted({name for one in found for name in one.unknown()})
 
     def _explained(self, value: Any, failure: Exception) -> Unfit:
         """Returns why the data of a value cannot be decoded. The decoder's error knows only the data, not the types."""
-        writing = Writing(is_careful=False, hides_secrets=False)
+        writing = Writing()
         writing.seeks_misfit = True
         try:
             self._form.dump(value, writing)
         except Exception as error:
             failure = error
         return as_unfit(failure)
-
-    def _report(self, difference: Difference) -> None:
-        error = Unfit(difference.text, difference.place)
-        if self._owner is None and difference.needs_annotation:
-            logging.warn_once(difference.text, "unless its receiver annotates it, %s", problem(error))
-        elif difference.is_loss or getattr(self._owner, "exact_values", False) is True:
-            raise error
-        elif self._owner is not None and (difference.field, difference.text) not in self._warned:
-            self._warned.add((difference.field, difference.text))
-            has_setting = hasattr(self._owner, "exact_values") and not _is_task(self._owner)
-            setting = " (exact_values = True makes this an error)" if has_setting else ""
-            logging.logger("quark.handler").warning("%s: %s%s", self._subject, problem(error), setting)
-
-
-def _has_loss(found: List[Difference]) -> bool:
-    return any(difference.is_loss for difference in found)

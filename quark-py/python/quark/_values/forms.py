@@ -2,10 +2,13 @@
 
 import datetime
 import math
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Tuple
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Set, Tuple
 
 from .._runtime.properties import cached_property
+from . import classes
 from .codecs import Decode
+from .comparison import stands_for, zone_name
+from .facts import LENIENT, TIMES, Facts, Tagged
 from .messages import Unfit, name_of
 
 if TYPE_CHECKING:
@@ -14,8 +17,6 @@ if TYPE_CHECKING:
 #: The member of an object that has its note.
 NOTE = "$quark"
 NOTE_BYTES = NOTE.encode()
-#: The zones of the times in one field, by the time as it is decoded.
-Zones = Optional[Dict[str, str]]
 #: The way to a part of an encoded value: names of members, positions in arrays, and "*" for all of them.
 Place = Tuple[str, ...]
 #: The number of places at which sets are sought, and their depth. A form that contains itself has places without end.
@@ -25,25 +26,33 @@ _MAX_PLACES, _MAX_DEPTH = 2000, 32
 class Writing:
     """The circumstances of one encoding."""
 
-    def __init__(self, is_careful: bool, hides_secrets: bool, knows_reader: bool = True) -> None:
+    def __init__(self, is_careful: bool = False, hides_secrets: bool = False, is_lenient: bool = False) -> None:
         #: True if classes that run code when they are decoded try that out, and note what it changes.
         self.is_careful = is_careful
         #: Set when such a class is met.
         self.needs_care = False
         #: True while only values are met whose forms vouch for them, so that nothing needs to be compared.
         self.is_sure = True
-        #: True if secrets stay masked where no annotation would wrap them again.
+        #: True if secrets are refused where no annotation would tell tools to mask them.
         self.hides_secrets = hides_secrets
-        #: False if the annotation of the receiver may be any other.
-        self.knows_reader = knows_reader
-        #: False within `Any`, whose reader would take a note for data.
+        #: True if the value need not come back the same, and its members ``$quark`` are notes.
+        self.is_lenient = is_lenient
+        #: False within `Any`, where notes would be taken for data.
         self.is_typed = True
         #: True within a model, where pydantic must be able to read the data.
         self.is_in_model = False
         #: True if a value that its annotation cannot decode raises an error at once.
         self.seeks_misfit = False
-        #: Collects zones for the note of the nearest object; None if there is none.
-        self.zones: Zones = None
+        #: Collects the zones of times, by the time as it is decoded, for the note of the nearest object; None if there is none.
+        self.zones: Optional[Dict[str, str]] = None
+        #: The forms of the classes with fields that were taken apart.
+        self.records: "Set[Form]" = set()
+        self.has_tags = False
+
+    def tagged(self, dumped: Any, facts: Dict[str, Any]) -> Any:
+        """Returns a dumped value with facts for the shape."""
+        self.has_tags |= bool(facts)
+        return Tagged(dumped, facts) if facts else dumped
 
 
 class Code:
@@ -97,6 +106,8 @@ class Form:
     has_full_equality = True
     #: Why no value of this form can be stored, if so.
     problem: Optional[str] = None
+    #: True if the form takes apart no value of a subclass.
+    is_exact = False
 
     def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:
         self.catalog, self.codec, self.annotation, self.cls = catalog, catalog.codec, annotation, cls
@@ -112,6 +123,10 @@ class Form:
     def is_unordered(self) -> bool:
         """True if the value is encoded as an array whose order means nothing."""
         return isinstance(self.cls, type) and issubclass(self.cls, (set, frozenset))
+
+    @cached_property
+    def has_secrets(self) -> bool:
+        return any(form.is_secret for form in self.reachable())
 
     @cached_property
     def has_sets(self) -> bool:
@@ -176,7 +191,8 @@ class Form:
             writing.needs_care |= self.needs_care
             return value
         writing.is_sure &= self.vouches_for(value)
-        return self.take_apart(value, writing) if isinstance(value, self.cls) else self.as_it_is(value, writing)
+        is_own = type(value) is self.cls or (not self.is_exact and isinstance(value, self.cls))
+        return self.take_apart(value, writing) if is_own else self.as_it_is(value, writing)
 
     def vouches_for(self, value: Any) -> bool:
         """True if the value comes back the same when its parts do, unless `take_apart` finds otherwise."""
@@ -185,27 +201,49 @@ class Form:
     def take_apart(self, value: Any, writing: Writing) -> Any:
         return value
 
+    def admits(self, cls: type) -> bool:
+        """True if a value of this class, which is not that of the form, fits the annotation and keeps its class."""
+        return False
+
+    def form_of(self, cls: type) -> "Form":
+        """Returns the form for the values of another class."""
+        return self.catalog.form(cls)
+
     def as_it_is(self, value: Any, writing: Writing) -> Any:
-        """Dumps a value according to its own class."""
-        was_typed, writing.is_typed, writing.is_sure = writing.is_typed, False, False
+        """Dumps a value according to its own class, which becomes a fact."""
+        kind, is_any = type(value), self is self.catalog.anything
+        form, was_typed = self.form_of(kind), writing.is_typed
+        writing.is_typed &= form is not self.catalog.form(kind)
+        writing.is_sure &= is_any and form.vouches_for(value)
         try:
-            return self.catalog.form(type(value)).take_apart(value, writing)
+            dumped = form.take_apart(value, writing)
         finally:
             writing.is_typed = was_typed
+        if kind in self.codec.plain_types and (is_any or not self.admits(kind)):
+            return dumped
+        is_optional = isinstance(value, (str, int)) or stands_for(value, dumped)
+        return writing.tagged(dumped, {**form.own_facts(kind), "optional": True} if is_optional else form.own_facts(kind))
 
-    def load(self, data: bytes, zones: Zones = None) -> Any:
+    def own_facts(self, cls: type) -> Dict[str, Any]:
+        """The facts of a value whose class no annotation tells."""
+        return {"type": classes.stored_name(cls)}
+
+    def load(self, data: bytes, facts: Facts = None) -> Any:
         """Decodes a value."""
-        native = self.native
-        if native is not None and not zones and NOTE_BYTES not in data:
-            return native(data)
-        return self.put_together(data, zones)
+        if not facts:
+            native = self.native
+            if native is not None and data.find(NOTE_BYTES) < 0:
+                return native(data)
+        elif "type" in facts and (cls := classes.called(facts["type"])) not in (None, self.cls) and self.admits(cls):
+            return self.form_of(cls).put_together(data, facts)
+        return self.put_together(data, facts)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         return (self.native or self.codec.plain)(data)
 
 
 class Anything(Form):
-    """``Any``, and what has no annotation. Only plain values come back as they were."""
+    """``Any``, and what has no annotation. The classes of all but plain values become facts."""
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         again, is_json = code.function(self), self.codec.is_json
@@ -215,6 +253,7 @@ class Anything(Form):
         return [
             f"kind = type({value})",
             "if kind is dict:",
+            *indented(require(f"{NOTE!r} not in {value}")),
             f" for key, item in {value}.items():",
             *indented(indented(require(f"{is_key} and ({fits})"))),
             "elif kind is list:",
@@ -233,6 +272,21 @@ class Anything(Form):
         if type(value) is object:
             raise Unfit(unsupported(object))
         return self.as_it_is(value, writing)
+
+    def vouches_for(self, value: Any) -> bool:
+        return True
+
+    def admits(self, cls: type) -> bool:
+        return True
+
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        facts = facts or {}
+        if "type" in facts and not (facts.get("optional") or facts.get(LENIENT)):
+            raise classes.unknown(facts["type"])
+        if not facts.keys() & {"parts", "keys", "pairs"}:
+            return self.codec.plain(data)
+        is_list = data[0] in self.codec.list_starts and "pairs" not in facts
+        return self.catalog.form(list if is_list else dict).put_together(data, facts)
 
 
 def unsupported(kind: Any) -> str:
@@ -253,7 +307,7 @@ class Unsupported(Form):
             return self.as_it_is(value, writing)
         raise Unfit(unsupported(self.annotation))
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         raise Unfit(unsupported(self.annotation))
 
 
@@ -262,6 +316,9 @@ class Scalar(Form):
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         return require(f"type({value}) is {code.name(self.cls)}")
+
+    def vouches_for(self, value: Any) -> bool:
+        return True
 
     def dump(self, value: Any, writing: Writing) -> Any:
         if type(value) is self.cls:
@@ -274,7 +331,7 @@ class Scalar(Form):
         dumped = self.as_it_is(value, writing)
         if writing.seeks_misfit:
             try:
-                self.load(self.codec.encode(dumped))
+                self.load(*self.codec.with_facts(dumped))
             except Exception:
                 given = "None" if value is None else type(value).__name__
                 raise Unfit(f"expected {self.cls.__name__}, got {given}; convert it, or change the annotation") from None
@@ -286,6 +343,9 @@ class Float(Scalar):
         is_finite = f" and {value} - {value} == 0.0" if self.codec.is_json else ""
         return require(f"type({value}) is float{is_finite} or type({value}) is int and abs({value}) <= {2**53}")
 
+    def admits(self, cls: type) -> bool:
+        return issubclass(cls, float)
+
     def take_apart(self, value: Any, writing: Writing) -> Any:
         if self.codec.is_json and not math.isfinite(value):
             raise Unfit(f"JSON has no float {value}; use None instead, or in an actor encoding='msgpack'")
@@ -293,29 +353,36 @@ class Float(Scalar):
 
 
 class Time(Scalar):
-    """``time`` and ``datetime``. The encodings keep at most the offset, so the zone goes into a note."""
+    """``time`` and ``datetime``. The encodings keep at most the offset, so the zone goes into a note, or is a fact."""
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         zone, utc = f"{value}.tzinfo", code.name(datetime.timezone.utc)
         is_plain = f"{zone} is {utc} or {zone} is None and not {value}.fold"
         return require(f"type({value}) is {code.name(self.cls)} and ({is_plain})")
 
+    def admits(self, cls: type) -> bool:
+        return issubclass(cls, self.cls)
+
     def take_apart(self, value: Any, writing: Writing) -> Any:
-        offset = value.utcoffset()
-        writing.is_sure &= value.tzinfo is datetime.timezone.utc or (value.tzinfo is None and not value.fold)
-        if offset is None or self.cls is datetime.time:
+        offset, zone = value.utcoffset(), zone_name(value.tzinfo)
+        writing.is_sure &= value.tzinfo is datetime.timezone.utc or value.tzinfo is None
+        if offset is None:
+            facts = {"zone": zone, "fold": value.fold}
+            return writing.tagged(value.replace(tzinfo=None), {name: fact for name, fact in facts.items() if fact})
+        if self.cls is datetime.time:
             return value
-        zone = getattr(value.tzinfo, "key", None) or getattr(value.tzinfo, "zone", None)  # zoneinfo, pytz
         if not self.codec.is_json or offset.seconds % 60:  # JSON has offsets in whole minutes, MessagePack has none.
             zone = zone or (str(offset // datetime.timedelta(seconds=1)) if offset else None)
             value = value.astimezone(datetime.timezone.utc)
         if zone and writing.is_typed and writing.zones is not None:
             writing.zones[value.isoformat()] = zone
-        return value
+            return value
+        return writing.tagged(value, {"zone": zone} if zone else {})
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
-        value = super().put_together(data, zones)
-        zone = zones.get(value.isoformat()) if zones else None
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        facts = facts or {}
+        value = super().put_together(data, facts).replace(fold=facts.get("fold", 0))
+        zone = facts.get("zone") or facts.get(TIMES, {}).get(value.isoformat())
         if zone is None:
             return value
         if zone.lstrip("-").isdigit():
@@ -324,7 +391,7 @@ class Time(Scalar):
 
         # By the clock on the wall if that gives the same offset: a time in a gap then stays as it was written.
         local = value.replace(tzinfo=ZoneInfo(zone))
-        return local if local.utcoffset() == value.utcoffset() else value.astimezone(local.tzinfo)
+        return local if value.tzinfo is None or local.utcoffset() == value.utcoffset() else value.astimezone(local.tzinfo)
 
 
 class Choice(Form):
@@ -341,7 +408,7 @@ class Choice(Form):
     def take_apart(self, value: Any, writing: Writing) -> Any:
         return self.as_it_is(value, writing)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         given = self.codec.encode(self.codec.plain(data))
         for value in self._values:
             if self.codec.encode(value) == given:
@@ -364,8 +431,8 @@ class Converted(Form):
     def take_apart(self, value: Any, writing: Writing) -> Any:
         return self.stored.dump(self._to_stored(value), writing)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
-        return self._back(self.stored.load(data, zones))
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        return self._back(self.stored.load(data, facts and {name: fact for name, fact in facts.items() if name != "type"}))
 
 
 class Wrapper(Form):
@@ -395,8 +462,8 @@ class Wrapper(Form):
         writing.needs_care |= self.runs_code
         return self.inner.dump(value, writing)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
-        return self.inner.load(data, zones)
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        return self.inner.load(data, facts)
 
 
 class Constrained(Wrapper):
@@ -404,10 +471,10 @@ class Constrained(Wrapper):
 
     runs_code = True
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         if self.native is not None:
             self.native(data)  # Checks the constraints.
-        return super().put_together(data, zones)
+        return super().put_together(data, facts)
 
 
 def unwrapped(form: Form) -> Form:

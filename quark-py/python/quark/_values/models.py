@@ -1,13 +1,14 @@
 """The forms of pydantic's models and types. pydantic is imported only by programs that use it."""
 
 import typing
-from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Tuple
+from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Set, Tuple
 
 from .._runtime.properties import cached_property
 from .codecs import validated
-from .forms import Code, Converted, Form, Place, Writing, Zones, require
+from .facts import Facts
+from .forms import Code, Converted, Form, Place, Writing, require
 from .messages import Unfit
-from .records import Field, Members, Record
+from .records import Constant, Field, Members, Record
 
 if TYPE_CHECKING:
     from .catalog import Catalog
@@ -27,6 +28,8 @@ class Model(Record):
         self._extra = cls.model_config.get("extra") or "ignore"
         self._is_root = getattr(cls, "__pydantic_root_model__", False)
         self.is_closed = self._extra == "forbid" or self._is_root
+        validators = cls.__pydantic_decorators__.model_validators.values()
+        self.takes_all = self._extra == "allow" or any(one.info.mode in ("before", "wrap") for one in validators)
         self._notes_unset = catalog.is_for_arguments and self._extra == "ignore" and not self._is_root
 
     def declared(self) -> Iterable[Field]:
@@ -35,7 +38,7 @@ class Model(Record):
         for name, info in self.cls.model_fields.items():
             aliases = getattr(info.validation_alias, "choices", [info.validation_alias]) if uses_aliases else []
             key = next((alias for alias in aliases if isinstance(alias, str)), name)
-            default = info.default_factory or info.get_default
+            default = info.default_factory or (None if info.is_required() else Constant(info.default))
             yield Field(name, key, self.catalog.form(info.annotation, default), default)
 
     def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
@@ -51,6 +54,24 @@ class Model(Record):
         return {key: other for key, other in shown.items() if other not in self.keys}
 
     @cached_property
+    def known_keys(self) -> Set[str]:
+        return set().union(*self._spellings.values(), *({name, one.alias} for name, one in self.cls.model_computed_fields.items()))
+
+    @cached_property
+    def _spellings(self) -> Dict[str, Set[Any]]:
+        """For each field, the members that pydantic reads or writes for it."""
+        config, found = self.cls.model_config, {}
+        for field in self.fields:
+            info = self.cls.model_fields[field.name]
+            aliases = getattr(info.validation_alias, "choices", [info.validation_alias])
+            by_name = [field.name] if config.get("populate_by_name") or config.get("validate_by_name") else []
+            found[field.name] = {field.key, self._shown_as.get(field.key), *by_name, *(getattr(one, "path", [one])[0] for one in aliases)}
+        return found
+
+    def lacks_field(self, stored: Members) -> bool:
+        return any(keys.isdisjoint(stored) and not self.cls.model_fields[name].exclude for name, keys in self._spellings.items())
+
+    @cached_property
     def is_native(self) -> bool:  # type: ignore[override]
         return not self._shown_as
 
@@ -62,10 +83,8 @@ class Model(Record):
         return lines + require(f"len({value}.model_fields_set) == {len(self.fields)}") * self._notes_unset
 
     def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
-        if not writing.is_typed and writing.hides_secrets:
-            return _shown(value), {}
         note: Members
-        if not writing.is_careful and writing.is_typed:
+        if not writing.is_careful:
             members, note = self._with_both_keys(_shown(value)), {}
         elif self._is_root:
             members, note = self.fields[0].form.dump(value.root, writing), {}
@@ -109,17 +128,17 @@ class Model(Record):
             except Unfit:
                 changed = self.fields
         replace(changed)
-        if changed and not self.is_closed and writing.is_typed:
+        if changed:
             kept = [field.name for field in self.changed_fields(value, members, note)]
             note.update({"kept": kept} if kept else {})
         return members, note
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         if self._is_root or self.codec.fields(data) is None:
             return validated(self.cls.model_validate_json, self.codec.plain(data))
-        return super().put_together(data, zones)
+        return super().put_together(data, facts)
 
-    def build(self, members: Members, note: Members, zones: Zones) -> Any:
+    def build(self, members: Members, note: Members, facts: Facts) -> Any:
         for key, shown in self._shown_as.items():
             if shown in members:  # A stored value may have only this key.
                 members[key] = members.pop(shown)
@@ -153,7 +172,7 @@ class Secret(Converted):
 
     def take_apart(self, value: Any, writing: Writing) -> Any:
         if not writing.is_typed and writing.hides_secrets:
-            raise Unfit(f"the {self.cls.__name__} would arrive as plain text; annotate it")
+            raise Unfit(f"the {self.cls.__name__} would be shown as plain text; annotate it")
         return super().take_apart(value, writing)
 
 
@@ -171,7 +190,7 @@ class Adapted(Form):
     def take_apart(self, value: Any, writing: Writing) -> Any:
         return self._adapter.dump_python(value, mode="json", warnings=False)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         return validated(self._adapter.validate_json, self.codec.plain(data))
 
 

@@ -8,8 +8,11 @@ import msgspec
 
 from .._runtime.properties import cached_property
 from .annotations import field_hints, special_form
-from .comparison import differences, other_slots
-from .forms import NOTE, Choice, Code, Form, Place, Writing, Zones, indented, require, unsupported, unwrapped
+from .classes import family_of, full_name
+from .codecs import Codec
+from .comparison import differs, other_slots
+from .facts import TIMES, Facts, part
+from .forms import NOTE, Choice, Code, Form, Place, Writing, indented, require, unsupported, unwrapped
 from .messages import Unfit, within
 
 if TYPE_CHECKING:
@@ -17,6 +20,7 @@ if TYPE_CHECKING:
 
 Members = Dict[str, Any]
 _ABSENT: Any = msgspec.UNSET
+_LIBRARIES = ("builtins", "abc", "typing", "pydantic", "msgspec")
 
 
 class Field(NamedTuple):
@@ -28,12 +32,17 @@ class Field(NamedTuple):
     default: Optional[Callable[[], Any]]
 
 
-def constant(value: Any) -> Callable[[], Any]:
-    return lambda: value
+class Constant(NamedTuple):
+    """A default that is given as a value."""
+
+    value: Any
+
+    def __call__(self) -> Any:
+        return self.value
 
 
 class Record(Form):
-    """A class with declared fields, stored as an object. Its note may have:
+    """A class with declared fields, stored as an object. Its note, which is among its facts where the object cannot have it, may have:
 
     - ``class``: the value's class, if the annotation does not tell it;
     - ``zones``: for each field, the zones of its times;
@@ -42,10 +51,12 @@ class Record(Form):
 
     #: True if the class refuses unknown fields. Its own decoder would then refuse a note, too.
     is_closed = False
+    #: True if the class makes its own use of members that are no fields.
+    takes_all = False
 
     def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:
         super().__init__(catalog, annotation, cls)
-        self._name = _full_name(cls)
+        self._name = full_name(cls)
         self._classes: Dict[str, Record] = {self._name: self}
 
     def declared(self) -> Iterable[Field]:
@@ -65,6 +76,19 @@ class Record(Form):
     @cached_property
     def keys(self) -> Set[str]:
         return {field.key for field in self.fields}
+
+    @cached_property
+    def known_keys(self) -> Set[str]:
+        """The members that the class reads or writes."""
+        return self.keys
+
+    def lacks_field(self, stored: Members) -> bool:
+        """True if an object that this class had written would have a further member."""
+        return any(field.key not in stored and getattr(field.default, "value", None) is not _ABSENT for field in self.fields)
+
+    def own_facts(self, cls: type) -> Dict[str, Any]:
+        bases = [base.__name__ for base in cls.__mro__[1:] if base.__module__.partition(".")[0] not in _LIBRARIES]
+        return {**super().own_facts(cls), "bases": bases} if bases else super().own_facts(cls)
 
     @cached_property
     def hints(self) -> Dict[str, Any]:
@@ -132,14 +156,16 @@ class Record(Form):
             if not isinstance(found, Record):
                 return self.as_it_is(value, writing)
             form = self._classes[found._name] = found
-            is_named = is_named or not self.is_closed or not form.keys <= self.keys
+            is_named = True
+        writing.records.add(form)
         writing.needs_care |= form.runs_code
         has_only_fields = form.cls is not dict and getattr(value, "__dict__", {}).keys() == form._in_dict
         writing.is_sure &= has_only_fields and not other_slots(form.cls) and not self.is_closed and not form.is_closed
         members, note = form.members(value, writing)
         if is_named:
             note = {"class": form._name, **note}
-        return {**members, NOTE: note} if note and writing.is_typed and isinstance(members, dict) else members
+        has_room = writing.is_typed and not self.is_closed and isinstance(members, dict)
+        return {**members, NOTE: note} if note and has_room else writing.tagged(members, note)
 
     def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
         """Returns the object for a value of exactly this class, and its note."""
@@ -153,7 +179,7 @@ class Record(Form):
                 members[field.key] = item
             else:
                 members[field.key] = self.dump_field(field, item, writing, note)
-        if self.runs_code and writing.is_careful and writing.is_typed and not self.is_closed:
+        if self.runs_code and writing.is_careful:
             kept = [field.name for field in self.changed_fields(value, members, note)]
             note.update({"kept": kept} if kept else {})
         return members, note
@@ -176,44 +202,55 @@ class Record(Form):
 
     def changed_fields(self, value: Any, members: Members, note: Members) -> List[Field]:
         """Returns the fields that would come back different."""
-        got = self.build(self.codec.raw_dict(self.codec.encode(members)), note, None)
-        return [field for field in self.fields if differences(self.item(value, field), self.item(got, field))]
+        data, facts = self.codec.with_facts(members)
+        got = self.build(self.codec.raw_dict(data), note, facts)
+        return [field for field in self.fields if differs(self.item(value, field), self.item(got, field))]
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
-        members = self.codec.raw_dict(data)
-        note = self.codec.plain(members.pop(NOTE)) if NOTE in members else {}
-        form = self._class_called(note["class"]) if "class" in note else self
-        value = form.build(members, note, zones)
+    def put_together(self, data: bytes, facts: Facts) -> Any:
+        members = self.members_in(data)
+        note = note_of(self.codec, members, facts)
+        members.pop(NOTE, None)
+        name = note.get("class") or (note["type"] if self.is_base_in(note) else None)
+        form = self if name is None else self._class_called(name)
+        value = form.build(members, note, facts)
         for field in form.fields if "kept" in note else ():
-            if field.name in note["kept"] and form.has(members, field):
-                form.restore(value, field.name, form.load_field(field, members, note, zones))
+            if field.name in note["kept"] and field.key in members:
+                form.restore(value, field.name, form.load_field(field, members, note, facts))
         return value
 
-    def has(self, members: Members, field: Field) -> bool:
-        return field.key in members
+    def members_in(self, data: bytes) -> Members:
+        members: Members = self.codec.raw_dict(data)
+        return members
 
-    def build(self, members: Members, note: Members, zones: Zones) -> Any:
+    def is_base_in(self, note: Members) -> bool:
+        """True if a value that was written without an annotation had this class, or a subclass of it."""
+        names = [note["type"].rpartition(".")[2], *note.get("bases", ())] if "type" in note else []
+        return self.cls is not dict and self.cls.__name__.partition("[")[0] in names
+
+    def build(self, members: Members, note: Members, facts: Facts) -> Any:
         """Creates a value of exactly this class from encoded members."""
         values = {}
         for field in self.fields:
             if field.key in members:
-                values[field.name] = self.load_field(field, members, note, zones)
+                values[field.name] = self.load_field(field, members, note, facts)
             elif field.default is None:
                 raise Unfit(f"object missing required field {field.key}")
             elif (default := field.default()) is not _ABSENT:
                 values[field.name] = default
         return self.construct(values)
 
-    def load_field(self, field: Field, members: Members, note: Members, zones: Zones) -> Any:
+    def load_field(self, field: Field, members: Members, note: Members, facts: Facts) -> Any:
         try:
-            own = note["zones"].get(field.key) if "zones" in note else None
-            return field.form.load(bytes(members[field.key]), zones if self.is_closed else own)
+            inner = facts and part(facts, field.key, list(members).index(field.key))
+            if not self.is_closed and (inner or "zones" in note):
+                inner = {**(inner or {}), TIMES: note.get("zones", {}).get(field.key, {})}
+            return field.form.load(bytes(members[field.key]), inner)
         except Exception as error:
             raise within(f".{field.key}", error) from error
 
     def includes(self, name: str) -> bool:
         """True if this class or a subclass has exactly this name."""
-        return name in self._classes or (self.cls is not dict and name in map(_full_name, family_of(self.cls)))
+        return name in self._classes or (self.cls is not dict and name in map(full_name, family_of(self.cls)))
 
     def _class_called(self, name: str) -> "Record":
         """Finds this class or a subclass among those that the program has defined. Never imports anything."""
@@ -221,7 +258,7 @@ class Record(Form):
             family = [] if self.cls is dict else family_of(self.cls)
             short = name.rpartition(".")[2]
             # The module may have been renamed, or be `__main__` in one of the programs.
-            moved = {_full_name(cls): cls for cls in family if _full_name(cls).rpartition(".")[2] == short}
+            moved = {full_name(cls): cls for cls in family if full_name(cls).rpartition(".")[2] == short}
             cls = moved.get(name) or (moved.popitem()[1] if len(moved) == 1 else None)
             found = self if cls is self.cls else cls and self.catalog.form(cls)
             if not isinstance(found, Record):
@@ -230,16 +267,11 @@ class Record(Form):
         return self._classes[name]
 
 
-def family_of(base: type) -> List[type]:
-    """Returns a class and all that derive from it."""
-    family = [base]
-    for cls in family:
-        family += type.__subclasses__(cls)
-    return family
-
-
-def _full_name(cls: type) -> str:
-    return f"{cls.__module__}.{cls.__qualname__.partition('[')[0]}"
+def note_of(codec: Codec, members: Optional[Members], facts: Facts) -> Members:
+    """Returns the facts of an object, together with the note among its members."""
+    if members and NOTE in members and not (facts and "has_no_note" in facts):
+        return {**(facts or {}), **codec.plain(members[NOTE])}
+    return facts or {}
 
 
 def _is_slot(cls: type, name: str) -> bool:
@@ -260,7 +292,7 @@ class Dataclass(Record):
 
     def declared(self) -> Iterable[Field]:
         for field in dataclasses.fields(self.cls):
-            default: Any = field.default_factory if field.default is dataclasses.MISSING else constant(field.default)
+            default: Any = field.default_factory if field.default is dataclasses.MISSING else Constant(field.default)
             yield self.field(field.name, None if default is dataclasses.MISSING else default)
 
     def own_checks(self, value: str, code: Code) -> List[str]:
@@ -307,7 +339,7 @@ class Attrs(Record):
         for field in self._declared:
             if field.type is not None:
                 self.hints.setdefault(field.name, field.type)
-            default = getattr(field.default, "factory", constant(field.default))
+            default = getattr(field.default, "factory", Constant(field.default))
             is_required = repr(field.default) == "NOTHING" or getattr(field.default, "takes_self", False)
             yield self.field(field.name, None if is_required else default)
 
@@ -337,7 +369,7 @@ class Struct(Record):
         names, defaults = self.cls.__struct_fields__, self.cls.__struct_defaults__
         defaults = [msgspec.NODEFAULT] * (len(names) - len(defaults)) + list(defaults)
         for name, key, given in zip(names, self.cls.__struct_encode_fields__, defaults):
-            default = given.factory if type(given).__name__ == "Factory" else constant(given)
+            default = given.factory if type(given).__name__ == "Factory" else Constant(given)
             yield self.field(name, None if given is msgspec.NODEFAULT else default, key)
 
     def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
@@ -350,19 +382,25 @@ class Struct(Record):
         members = {**self._tag, **members}
         return list(members.values()) if self._config.array_like else members, note
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def members_in(self, data: bytes) -> Members:
         if not self._config.array_like:
-            return super().put_together(data, zones)
-        keys = [*self._tag, *(field.key for field in self.fields)]
-        return self.build(dict(zip(keys, self.codec.raw_list(data))), {}, zones)
+            return super().members_in(data)
+        return dict(zip([*self._tag, *(field.key for field in self.fields)], self.codec.raw_list(data)))
 
-    def build(self, members: Members, note: Members, zones: Zones) -> Any:
+    @cached_property
+    def known_keys(self) -> Set[str]:
+        return {*self.keys, *self._tag}
+
+    def lacks_field(self, stored: Members) -> bool:
+        return not self._config.omit_defaults and super().lacks_field(stored)
+
+    def build(self, members: Members, note: Members, facts: Facts) -> Any:
         for key, tag in self._tag.items():
             if key in members and self.codec.plain(members[key]) != tag:
                 raise Unfit(f"expected the tag {tag!r}", f".{key}")
         for key in members.keys() - self.keys - self._tag.keys() if self._config.forbid_unknown_fields else ():
             raise Unfit(f"object contains unknown field {key}")
-        return super().build(members, note, zones)
+        return super().build(members, note, facts)
 
     def construct(self, values: Members) -> Any:
         return self.cls(**values)
@@ -381,7 +419,7 @@ class TypedDict(Record):
             # With annotations in quotes, `__required_keys__` overlooks these marks.
             mark = special_form(typing.get_origin(hint))
             is_required = mark == "Required" or (mark != "NotRequired" and name in self._required)
-            yield Field(name, name, self.catalog.form(hint), None if is_required else constant(_ABSENT))
+            yield Field(name, name, self.catalog.form(hint), None if is_required else Constant(_ABSENT))
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         required = code.name({field.key for field in self.fields if field.default is None})
@@ -394,7 +432,7 @@ class TypedDict(Record):
     def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
         members, note = super().members(value, writing)
         others = {key: item for key, item in value.items() if key not in self.keys}
-        return {**members, **self.catalog.anything.dump(others, writing)}, note
+        return {**members, **{key: self.catalog.anything.dump(item, writing) for key, item in others.items()}}, note
 
     def item(self, value: Any, field: Field) -> Any:
         return value.get(field.name, _ABSENT)

@@ -3,9 +3,11 @@
 from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Optional, Tuple
 
 from .._runtime.properties import cached_property
-from .forms import NOTE, Code, Form, Place, Unsupported, Writing, Zones, indented, require, unwrapped
+from .classes import full_name
+from .facts import Facts, part
+from .forms import NOTE, Code, Form, Place, Unsupported, Writing, indented, require, unwrapped
 from .messages import Unfit, name_of, problem
-from .records import Record
+from .records import Record, note_of
 
 if TYPE_CHECKING:
     from .catalog import Catalog
@@ -13,7 +15,7 @@ if TYPE_CHECKING:
 
 class Union(Form):
     """One of several forms. Where the data does not tell which, an object names its class in its note, and any other
-    value becomes ``{"$quark": {"member": …}, "value": …}``.
+    value becomes ``{"$quark": {"member": …}, "value": …}``. Within `Any`, the member is a fact.
     """
 
     def __init__(self, catalog: "Catalog", annotation: Any, members: List[Form]) -> None:
@@ -60,18 +62,19 @@ class Union(Form):
         member = None if value is None else self._member_for(value)
         if member is None:
             return self.as_it_is(value, writing)
-        if self._is_clear or not writing.is_typed:
+        if self._is_clear:
             return member.dump(value, writing)
         inner = unwrapped(member)
         if isinstance(inner, Record) and not inner.is_told_apart:
             return inner.take_apart(value, writing, is_named=True)
         dumped = member.dump(value, writing)
         try:
-            if type(self.put_together(self.codec.encode(dumped), None)) is type(value):
+            if type(self.put_together(*self.codec.with_facts(dumped))) is type(value):
                 return dumped
         except Exception:
             return dumped
-        return {NOTE: {"member": name_of(inner.cls)}, "value": dumped}
+        note = {"member": name_of(inner.cls)}
+        return {NOTE: note, "value": dumped} if writing.is_typed else writing.tagged(dumped, note)
 
     def _member_for(self, value: Any) -> Optional[Form]:
         if len(self.members) == 1:
@@ -85,16 +88,18 @@ class Union(Form):
         nested = [member for member in self.members if isinstance(unwrapped(member), Union)]
         return next(iter(fitting + exact + related + nested), None)
 
-    def put_together(self, data: bytes, zones: Zones) -> Any:
+    def put_together(self, data: bytes, facts: Facts) -> Any:
         if self._is_optional and data.strip() == self.codec.encode(None):
             return None
         if len(self.members) == 1:
-            return self.members[0].load(data, zones)
+            return self.members[0].load(data, facts)
         fields, members = self.codec.fields(data), self.members
-        note = self.codec.plain(fields[NOTE]) if fields and NOTE in fields else {}
-        named = [member for member in members if name_of(unwrapped(member).cls) == note.get("member")]
-        if fields and named:
-            data, members = bytes(fields["value"]), named
+        note = note_of(self.codec, fields, facts)
+        named = [member for member in members if _is_named(unwrapped(member).cls, note)]
+        if named:
+            members = named
+            if fields and "member" in note and "member" not in (facts or {}):
+                data, facts = bytes(fields["value"]), part(facts, "value", 1)
         elif fields is None:
             kind = type(self.codec.plain(data))
             members = sorted(members, key=lambda member: unwrapped(member).cls is not kind)
@@ -103,10 +108,14 @@ class Union(Form):
         errors = []
         for member in members:
             try:
-                return member.load(data, zones)
+                return member.load(data, facts)
             except Exception as error:
                 errors += [] if isinstance(member, Unsupported) else [f"; as {name_of(member.annotation)}: {problem(error)}"]
         raise Unfit(f"expected {' or '.join(name_of(member.annotation) for member in self.members)}{''.join(errors[:1])}")
+
+
+def _is_named(cls: Any, note: Dict[str, Any]) -> bool:
+    return bool(name_of(cls) == note["member"] if "member" in note else "type" in note and full_name(cls) == note["type"])
 
 
 def _distance(member: Form, fields: Dict[str, Any], note: Dict[str, Any]) -> float:
@@ -116,4 +125,4 @@ def _distance(member: Form, fields: Dict[str, Any], note: Dict[str, Any]) -> flo
         return 0.5
     if "class" in note:
         return 0 if inner.includes(note["class"]) else 0.25
-    return len(fields.keys() - inner.keys - {NOTE})
+    return 0 if inner.is_base_in(note) else ("type" in note) / 4 + len(fields.keys() - inner.keys - {NOTE})

@@ -9,7 +9,7 @@ from .._values.messages import problem, shortened
 
 def encoded(value: object) -> bytes:
     try:
-        return untyped(CODECS["json"]).write(value)
+        return untyped(CODECS["json"]).write_plain(value)
     except Exception as error:
         raise TypeError(f"the progress {shortened(value)} cannot be stored: {problem(error)}") from error
 
