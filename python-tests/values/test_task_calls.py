@@ -9,7 +9,7 @@ import re
 import uuid
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, is_dataclass
+from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
 from pathlib import Path
@@ -25,6 +25,7 @@ from quark._actors.encoding import State
 from quark._actors.messages import letter_for
 from quark._actors.parameters import Parameters
 from quark._values.codecs import CODECS
+from quark._values.shapes import data_of
 from support import LIMIT
 
 SEEDS = pytest.mark.parametrize("seed", range(4))
@@ -223,22 +224,6 @@ def random_pair(rng, depth):
     ])  # fmt: skip
 
 
-def content(value):
-    """Returns what a value says in any form: numbers as numbers, collections as lists, and the rest as text."""
-    if is_dataclass(value) or isinstance(value, Note):
-        value = vars(value)
-    if isinstance(value, Mapping):
-        return {key: content(item) for key, item in value.items()}
-    if isinstance(value, (list, tuple, deque, range, set)):
-        return [content(item) for item in (sorted(value) if isinstance(value, set) else value)]
-    if isinstance(value, (bytes, bytearray, dt.date, dt.timedelta, enum.Enum)):
-        return CODECS["json"].plain(CODECS["json"].encode(value))
-    try:
-        return complex(value if isinstance(value, (int, float, complex)) else str(value))
-    except ValueError:
-        return None if value is None else "1/3" if value == Fraction(1, 3) else str(value)
-
-
 def is_same(one, other):
     """Only an int may become the float of its value."""
     return (
@@ -249,7 +234,7 @@ def is_same(one, other):
 
 
 @SEEDS
-def test_a_value_arrives_the_same_or_its_parameter_is_named(seed, caplog):
+def test_a_value_arrives_the_same_or_its_parameter_is_named(seed):
     rng, outcomes = random.Random(seed), set()
     for _ in range(600):
         annotation, value = random_pair(rng, 2)
@@ -259,7 +244,6 @@ def test_a_value_arrives_the_same_or_its_parameter_is_named(seed, caplog):
         target = quark.task(scope["make"]())._quark_target()
         values, names = ([], {"amount": value}) if form == "**amount" else ([value], {})
         case = f"{value!r} for {form}: {annotation}"
-        caplog.clear()
         try:
             payload = letter_for(target, values, names).payload
         except (TypeError, quark.InvalidArgumentError) as error:
@@ -268,13 +252,9 @@ def test_a_value_arrives_the_same_or_its_parameter_is_named(seed, caplog):
             continue
         values, names = target.method.arguments(payload)
         [got] = [*values, *names.values()]
-        if not is_same(value, got):
-            assert caplog.messages and all(text.startswith("pay: amount: ") for text in caplog.messages), (
-                f"{case} became {got!r} in silence"
-            )
-            assert content(value) == content(got), f"{case} became {got!r}"
-        outcomes.add("same" if is_same(value, got) else "warned")
-    assert outcomes == {"same", "warned", "refused"}
+        assert is_same(value, got), f"{case} became {got!r}"
+        outcomes.add("same")
+    assert outcomes == {"same", "refused"}
 
 
 def arrival(function, *values, **names):
@@ -282,35 +262,24 @@ def arrival(function, *values, **names):
     return target.method.arguments(letter_for(target, values, names).payload)
 
 
-def test_a_range_arrives_as_its_numbers_unless_it_is_annotated():
+def test_a_range_arrives_as_a_range_where_its_annotation_allows_one():
     def notify(users: Sequence[int], span: range): ...
 
-    assert arrival(notify, range(100, 105), range(10**12)) == ([[100, 101, 102, 103, 104], range(10**12)], {})
+    assert arrival(notify, range(100, 105), range(10**12)) == ([range(100, 105), range(10**12)], {})
     with pytest.raises(TypeError, match=r"users=range.* has more than 10,000,000 numbers; annotate it as range"):
         arrival(notify, range(10**30), range(1))
 
 
-def test_a_range_for_an_unknown_receiver_keeps_its_form_with_a_warning(caplog):
-    assert Parameters.unknown("Cart.add", CODECS["json"]).encoder()([range(100, 105)], {}) == b"[[100,105,1]]"
-    assert "unless its receiver annotates it, the range would come back as a list of other numbers" in caplog.text
+def test_a_range_for_an_unknown_receiver_has_its_numbers():
+    assert (
+        data_of(Parameters.unknown("Cart.add", CODECS["json"]).encoder()([range(100, 103)], {})) == b"[[100,101,102]]"
+    )
 
 
 @pytest.mark.parametrize(("annotation", "read"), [(range, range(100, 105)), (list[int], [100, 105, 1])])
 def test_a_stored_range_reads_as_it_did(annotation, read):
     holder = type(quark.Actor)("Holder", (quark.Actor,), {"__orig_bases__": (quark.Actor[Optional[annotation]],)})
     assert State(holder).read(b"[100,105,1]")[0] == read
-
-
-def test_each_kind_of_change_has_its_warning(caplog):
-    def save(data): ...
-
-    target = quark.task(save)._quark_target()
-    for value in ((1, 2), (3, 4), b"tea"):
-        target.encode([value], {})
-    assert [text.partition(";")[0] for text in caplog.messages] == [
-        "save: data: the tuple comes back as list",
-        "save: data: the bytes comes back as str in Base64",
-    ]
 
 
 def test_a_default_of_none_makes_a_parameter_optional():

@@ -1,4 +1,4 @@
-"""Keeps the members of a stored value that its classes do not know, because another version of the program uses them."""
+"""Keeps the members of a stored value that its classes do not know, for another version of the program."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -11,8 +11,8 @@ from .members import Stored
 class Carried:
     """The unknown members of one value, at every depth.
 
-    They stay with their object, wherever the program moves it. An object that takes the place of another gets them too, but in
-    a list only if it is equal to the other, or is of a class that cannot be changed in place.
+    They stay with their object, wherever it is moved. An object that takes the place of another gets them too,
+    but in a list only if it is equal to the other, or is of a class that cannot be changed in place.
     """
 
     def __init__(self, found: Iterable[Stored]) -> None:

@@ -11,7 +11,8 @@ from uuid import UUID
 
 from .messages import Unfit
 
-#: The modules of the standard library whose classes are created from their own text. No others are ever imported for a stored name.
+#: The modules of the standard library whose classes are created from their own text.
+#: No others are ever imported for a stored name.
 WITH_TEXT = ("pathlib", "ipaddress", "fractions", "zoneinfo")
 _MAIN = ("__main__", "__mp_main__")
 _written: "weakref.WeakValueDictionary[str, type]" = weakref.WeakValueDictionary()

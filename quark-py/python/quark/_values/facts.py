@@ -1,7 +1,7 @@
 """What a shape tells about a value, where no annotation does: its type, its zone, and the same for its parts.
 
-Facts are a dict. Its member ``parts`` has those of an object's members under ``.NAME``, those of an array's items under their
-indexes, and those of all other parts under ``*``.
+Facts are a dict. Its member ``parts`` has those of an object's members under ``.NAME``, those of an array's items under
+their indexes, and those of all other parts under ``*``.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Finds the members of stored objects that the reader's classes do not know, by going through a value beside its stored form."""
+"""Finds the members of stored objects that the reader's classes do not know."""
 
 import contextlib
 import functools
@@ -128,7 +128,10 @@ class Default(NamedTuple):
 
 @functools.lru_cache(maxsize=4096)
 def defaults_of(forms: frozenset[Form]) -> list[Default]:
-    """Returns the defaults of the fields within these forms. A name is left out unless it has the same default in all classes."""
+    """Returns the defaults of the fields within these forms.
+
+    A name is left out unless it has the same default in all classes.
+    """
     found: dict[str, Optional[Default]] = {}
     for record in {inner for form in forms for inner in form.reachable() if isinstance(inner, Record)}:
         codec = record.codec

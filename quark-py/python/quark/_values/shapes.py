@@ -1,5 +1,6 @@
-"""The shape of a value: the facts that stand beside its encoding. ``quark-core/src/types/shaped.rs`` has the same layout of bytes,
-and ``dev/FORMATS.md`` lists the facts.
+"""The shape of a value: the facts that stand beside its encoding.
+
+``quark-core/src/types/shaped.rs`` has the same layout of bytes, and ``dev/FORMATS.md`` lists the facts.
 """
 
 from typing import Any, Optional
