@@ -282,16 +282,11 @@ def test_annotations_cause_one_warning_each_and_only_if_a_start_cannot_work(quar
     @quark.task
     def cannot_work(project: Project) -> None: ...
 
-    @quark.task
-    def changes(pair) -> None: ...
-
-    with quark_cluster.worker(tasks=[works, cannot_work, changes]):
+    with quark_cluster.worker(tasks=[works, cannot_work]):
         assert works.start(7).result(LIMIT) == 7
         with pytest.raises(TypeError, match="Project is not supported"):
             works.start(Project())
-        changes.start((1, 2)).result(LIMIT)
-    assert [message.partition(":")[0] for message in caplog.messages] == ["cannot_work", "changes"]
-    assert "exact_values" not in caplog.text
+    assert [message.partition(":")[0] for message in caplog.messages] == ["cannot_work"]
 
 
 def test_after_settle_a_job_that_waits_has_that_status(quark_cluster):

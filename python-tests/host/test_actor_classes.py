@@ -264,7 +264,6 @@ def test_what_cannot_be_a_method_is_named_at_the_start(caplog: pytest.LogCapture
     assert [message.split()[0] for message in caplog.messages] == ["Shop.joined:", "Helpers.schema", "Helpers.save"]
     with pytest.raises(AttributeError, match=r"Shop.joined: \*words: str is not supported"):
         shop.joined()
-    assert refused(type("Strict", (Shop,), {"exact_values": True})).startswith("Strict.joined: ")
 
 
 def test_a_wrapper_that_runs_a_coroutine_itself_needs_no_event_loop():

@@ -18,7 +18,8 @@ from .._values import secrets, shapes
 from .._values.codecs import Codec, RawCodec
 from .._values.converter import Converter, Encoded, Role, shape_of
 from .._values.facts import Facts, part
-from .._values.forms import NOTE_BYTES, Place
+from .._values.forms import NOTE_BYTES, Form, Place
+from .._values.members import defaults_of
 from .._values.messages import cut, problem, shortened
 from .._values.shapes import CLOSING, Shape
 from .binding import Names, Slot
@@ -34,8 +35,8 @@ FURTHER = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 _NO_NAMES: dict[str, Any] = {}
 _NO_ARGUMENTS: Arguments = ((), _NO_NAMES)
 _OMITTED: Any = object()
-#: The number of shapes that an encoder or a decoder remembers.
-_MAX_SHAPES = 64
+#: The number of shapes that an encoder or a decoder remembers, and their size.
+_MAX_SHAPES, _MAX_SHAPE_BYTES = 64, 1024
 
 
 class _Parameter(NamedTuple):
@@ -43,6 +44,16 @@ class _Parameter(NamedTuple):
     annotation: Any
     default: Any
     converter: Converter
+
+
+class _Bound(NamedTuple):
+    """A stored argument with its parameter, if it has one."""
+
+    stored_at: Slot
+    #: None for an argument that is passed by position.
+    keyword: Optional[str]
+    parameter: Optional[_Parameter]
+    types: Facts
 
 
 def _new_untyped(codec: Codec) -> Converter:
@@ -97,6 +108,7 @@ class Parameters:
         self._more_values, self._more_names = map(further.get, FURTHER)
         declared = frozenset(one.name for one in self._declared)
         self._names = Names([one.name for one in self._by_position], declared, self._more_values is not None)
+        self._bound_before = functools.lru_cache(_MAX_SHAPES)(self._bind)
         self._has_secrets = any(one.converter.has_secrets for one in (*self._declared, *further.values()))
 
     @classmethod
@@ -149,35 +161,45 @@ class Parameters:
         simple = [one.converter.simple for one in self._by_position]
         tests = [one.converter.is_plain for one in self._by_position]
         further = (self._more_values.converter if self._more_values else untyped(self._codec)).is_plain
-        has_defaults = any(one and one.converter.defaults for one in (*self._by_position, self._more_values))
-        plain_head = functools.lru_cache(_MAX_SHAPES)(lambda values: head_of(values, {}))
-        nothing, whole = head_of(0, {}) if self._facts else b"", head_of(len(simple), {})
+        named_tests = {name: one.converter.is_plain for name, one in self._by_name.items()}
+        further_named = (self._more_names.converter if self._more_names else untyped(self._codec)).is_plain
+        parameters = filter(None, (*self._declared, self._more_values, self._more_names))
+        classes = frozenset[Form]().union(*(one.converter.classes for one in parameters))
+        defaults = [one.encoded for one in defaults_of(classes)]
+
+        @functools.lru_cache(_MAX_SHAPES)
+        def plain_head(values: int, *met_defaults: bytes) -> bytes:
+            return head_of(values, {0: Encoded(b"".join(met_defaults), None, classes)})
+
+        nothing, whole = plain_head(0) if self._facts else b"", plain_head(len(simple))
+
+        def are_plain(values: Sequence[Any], names: Mapping[str, Any]) -> bool:
+            for is_plain, value in zip(tests if len(values) <= len(tests) else tests + [further] * len(values), values):
+                if not is_plain(value):
+                    return False
+            for name, value in names.items():
+                if not named_tests.get(name, further_named)(value):
+                    return False
+            return True
 
         def payload(values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-            if not names:
-                if not values:
-                    return nothing
-                try:
-                    if [*map(type, values)] == simple:
-                        return whole + encode(values)
-                    for is_plain, value in zip(
-                        tests if len(values) <= len(tests) else tests + [further] * len(values), values
-                    ):
-                        if not is_plain(value):
-                            break
-                    else:
-                        if not has_defaults:
-                            return plain_head(len(values)) + encode(values)
-                except Exception:
-                    pass  # Raised again below, where the argument is known.
+            if not values and not names:
+                return nothing
             if "" in names:
                 raise TypeError(f"{self._full_name}: the keyword '' cannot be encoded; give it a name")
+            try:
+                if not names and [*map(type, values)] == simple:
+                    return whole + encode(values)
+                if are_plain(values, names):
+                    data = encode({"": values, **names} if names and values else dict(names) or values)
+                    return plain_head(len(values), *[one for one in defaults if data.find(one) >= 0]) + data
+            except Exception:
+                pass  # Raised again below, where the argument is known.
             written = {slot: self._write(slot, value) for slot, value in (*enumerate(values), *names.items())}
             positions = [msgspec.Raw(written[position].data) for position in range(len(values))]
             content = {name: msgspec.Raw(written[name].data) for name in names}
-            data = encode(positions if not names else {"": positions, **content} if values else content)
-            is_plain = not any(one.types or one.defaults or one.carried for one in written.values())
-            return (plain_head(len(values)) if is_plain else head_of(len(values), written)) + data
+            data = encode({"": positions, **content} if names and values else content or positions)
+            return head_of(len(values), written) + data
 
         return payload
 
@@ -190,7 +212,7 @@ class Parameters:
         if self._description:
             return shapes.head({**(self._names.shape(values) if has_names else {}), **shape, **self._facts})
         # Without the receiver's class, only the fields of classes are known to matter.
-        has_records = any(one.defaults is not None for one in written.values())
+        has_records = any(one.classes for one in written.values())
         return shapes.head(shape if has_records else {**shape, "foreign": True}) if shape or has_records else b""
 
     def _write_raw(self, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
@@ -325,59 +347,67 @@ class Parameters:
         return _NO_ARGUMENTS
 
     def _read_each(self, payload: bytes) -> Arguments:
-        shape, positions, names = self._split(payload)
-        types, is_forced = shape and shape.get("types"), shape is not None and "forced" in shape
-        slots: Sequence[Optional[Slot]] = (
-            self._names.slots(shape, len(positions), names) if shape else range(len(positions))
-        )
-        given: dict[Slot, tuple[Any, Facts]] = {}
-        for index, slot in enumerate(slots):
+        data = shapes.data_of(payload)
+        head, (positions, names) = payload[: len(payload) - len(data)], self._split(data)
+        bind = self._bound_before if len(head) <= _MAX_SHAPE_BYTES else self._bind
+        shape, arguments = bind(head, len(positions), tuple(names))
+        values, named = [], {}
+        for stored_at, keyword, parameter, types in arguments:
+            content = names[stored_at] if isinstance(stored_at, str) else positions[stored_at]
+            if parameter is None:
+                value = self._shown(content)
+                given = (
+                    f"{value} is one argument too many"
+                    if keyword is None
+                    else f"{cut(keyword)}={value} has no parameter"
+                )
+                raise ArgumentsError(f"{self._full_name}: {given}; {self._description}")
+            try:
+                value = parameter.converter.decode(bytes(content), types, shape)
+            except Exception as error:
+                name = cut(keyword or parameter.name)
+                raise ArgumentsError(f"{self._full_name}: {name}={self._shown(content)}: {problem(error)}") from error
+            if keyword is None:
+                values.append(value)
+            else:
+                named[keyword] = value
+        return values, named
+
+    def _bind(self, head: bytes, values: int, keywords: tuple[str, ...]) -> tuple[Optional[Shape], list[_Bound]]:
+        """Returns the shape of a payload, and where its arguments go."""
+        shape = shapes.split(head)[0]
+        told = shape or {}
+        given: dict[Slot, Slot] = {}
+        for index, slot in enumerate(self._names.slots(told, values, keywords)):
             if slot is not None:
-                given[slot] = positions[index], part(types, None, index)
-            elif not is_forced:
-                stored = (shape or {}).get("names", [])
-                raise self._without_parameter(stored[index] if index < len(stored) else None, positions[index])
+                given[slot] = index
+            elif "forced" not in told:
+                return shape, [_Bound(index, [*told.get("names", []), *[None] * values][index], None, None)]
+        count = next(position for position in range(values + 1) if position not in given)
         # After a gap, the arguments are passed by keyword.
-        count = next(position for position in range(len(given) + 1) if position not in given)
         for position in [slot for slot in given if isinstance(slot, int) and slot > count]:
             if position >= len(self._by_position) or self._by_position[position].name not in self._by_name:
                 raise ArgumentsError(
-                    f"{self._full_name}: an argument before the positional ones is missing; {self._description}"
+                    f"{self._full_name}: an earlier positional argument is missing; {self._description}"
                 )
             given[self._by_position[position].name] = given.pop(position)
-        for name, content in names.items():
+        for name in keywords:
             if name in given or (name in self._by_name and name in self._names.by_position[:count]):
                 raise ArgumentsError(f"{self._full_name}: {name} is given twice")
-            if self._called(name) or not is_forced:
-                given[name] = content, part(types, name, -1)
+            if self._called(name) or "forced" not in told:
+                given[name] = name
         for parameter in self._declared[min(count, len(self._by_position)) :]:
             if self._is_required(parameter) and not (parameter.name in given and parameter.name in self._by_name):
                 raise ArgumentsError(f"{self._full_name}: {parameter.name} {self._missing}")
-        named = {
-            name: self._read(name, self._called(name), *given[name], shape) for name in given if isinstance(name, str)
-        }
-        return [self._read(None, self._at(position), *given[position], shape) for position in range(count)], named
 
-    def _without_parameter(self, name: Optional[str], content: Any) -> ArgumentsError:
-        value = self._shown(content)
-        given = f"{value} is one argument too many" if name is None else f"{cut(name)}={value} has no parameter"
-        return ArgumentsError(f"{self._full_name}: {given}; {self._description}")
+        def bound(slot: Slot) -> _Bound:
+            stored_at = given[slot]
+            types = part(told.get("types"), *((stored_at, -1) if isinstance(stored_at, str) else (None, stored_at)))
+            if isinstance(slot, str):
+                return _Bound(stored_at, slot, self._called(slot), types)
+            return _Bound(stored_at, None, self._at(slot), types)
 
-    def _read(
-        self,
-        keyword: Optional[str],
-        parameter: Optional[_Parameter],
-        content: Any,
-        types: Facts,
-        shape: Optional[Shape],
-    ) -> Any:
-        if parameter is None:
-            raise self._without_parameter(keyword, content)
-        try:
-            return parameter.converter.decode(bytes(content), types, shape)
-        except Exception as error:
-            name = cut(keyword or parameter.name)
-            raise ArgumentsError(f"{self._full_name}: {name}={self._shown(content)}: {problem(error)}") from error
+        return shape, [bound(slot) for slot in (*(slot for slot in given if isinstance(slot, str)), *range(count))]
 
     def _shown(self, content: Any) -> str:
         """Formats an encoded argument for an error message, as bytes if it cannot be decoded."""
@@ -389,17 +419,16 @@ class Parameters:
             value = bytes(content)
         return shortened(value)
 
-    def _split(self, payload: bytes) -> tuple[Optional[Shape], list[Any], dict[str, Any]]:
-        """Returns the shape, and the positional and the named arguments, still encoded."""
+    def _split(self, payload: bytes) -> tuple[list[Any], dict[str, Any]]:
+        """Returns the positional and the named arguments, still encoded."""
+        payload = payload.lstrip()
+        if not payload:
+            return [], {}
         try:
-            shape, payload = shapes.split(payload)
-            payload = payload.lstrip()
-            if not payload:
-                return shape, [], {}
             if payload[0] in self._codec.list_starts:
-                return shape, self._codec.raw_list(payload), {}
+                return self._codec.raw_list(payload), {}
             names = self._codec.raw_dict(payload)
-            return shape, self._codec.raw_list(names.pop("", None) or self._codec.encode([])), names
+            return self._codec.raw_list(names.pop("")) if "" in names else [], names
         except Exception as error:
             shown = "…" if self._has_secrets else shortened(payload)
             raise ArgumentsError(

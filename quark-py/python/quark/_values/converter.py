@@ -2,7 +2,7 @@
 
 import enum
 import functools
-from typing import Any, Callable, Iterator, List, NamedTuple, Optional, Sequence, Tuple
+from typing import Any, Callable, FrozenSet, Iterator, List, NamedTuple, Optional, Sequence, Tuple
 
 from .._runtime import logging
 from . import secrets, shapes
@@ -11,8 +11,8 @@ from .catalog import Catalog
 from .codecs import Codec, RawCodec
 from .comparison import check_same, differs
 from .facts import LENIENT, Facts
-from .forms import NOTE_BYTES, Place, Unsupported, Writing, unwrapped
-from .members import Default, Objects, Stored, check_known, defaults_of
+from .forms import NOTE_BYTES, Form, Place, Unsupported, Writing, unwrapped
+from .members import Objects, Stored, check_known, defaults_of
 from .messages import Unfit, UnfitResult, as_unfit, problem, shortened
 from .records import Record, TypedDict
 from .shapes import BLANK, OPENING, Shape
@@ -48,15 +48,16 @@ class Encoded(NamedTuple):
 
     data: bytes
     types: Facts = None
-    #: None if the value has no class with fields.
-    defaults: Optional[Sequence[Default]] = None
+    #: The forms that contain its classes with fields.
+    classes: FrozenSet[Form] = frozenset()
     #: The members that a dict has beyond the class that it was given for.
     carried: Sequence[str] = ()
 
 
 def shape_of(types: Facts, values: Sequence[Encoded]) -> Shape:
     """Returns the shape of one value, or of the arguments of a call."""
-    defaults = {one.key: one.plain for value in values for one in value.defaults or () if one.encoded in value.data}
+    known = defaults_of(frozenset().union(*(value.classes for value in values)))
+    defaults = {one.key: one.plain for value in values for one in known if value.data.find(one.encoded) >= 0}
     carried = [name for value in values for name in value.carried]
     return {name: fact for name, fact in (("types", types), ("defaults", defaults), ("carried", carried)) if fact}
 
@@ -84,8 +85,8 @@ class Converter:
         self.simple = form.cls if form.cls in (int, str, bool) else None if self.is_annotated else type(None)
         #: Tests whether msgspec alone encodes a value rightly. May raise.
         self.is_plain: Callable[[Any], bool] = (lambda value: False) if self._needs_care else self._fits
-        #: Those of the annotated classes; None if there are no such classes.
-        self.defaults = defaults_of(frozenset([form])) if self.has_records else None
+        #: See `Encoded`.
+        self.classes = frozenset([form] if self.has_records else [])
 
     def secret_places(self, *whole: str) -> List[str]:
         """See `secrets.places`."""
@@ -179,7 +180,7 @@ class Converter:
             return data
         if data is not None and self._role is Role.STATE:
             return BLANK + data
-        encoded = self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.defaults)
+        encoded = self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.classes)
         return self._joined(encoded, self._role is not Role.RESULT)
 
     def write_plain(self, value: Any) -> bytes:
@@ -201,17 +202,17 @@ class Converter:
         raise UnfitResult(text, stored, self.is_annotated)
 
     def _joined(self, encoded: Encoded, is_stored: bool) -> bytes:
-        if not encoded.types and (encoded.defaults is None or not is_stored):
+        if not encoded.types and not (encoded.classes and is_stored):
             return encoded.data
-        shape = shape_of(encoded.types, [encoded._replace(defaults=None) if self._role is Role.STATE else encoded])
-        if encoded.defaults is None and not self.is_annotated:
+        shape = shape_of(encoded.types, [encoded._replace(classes=frozenset()) if self._role is Role.STATE else encoded])
+        if not encoded.classes and not self.is_annotated:
             shape["foreign"] = True
         return shapes.head(shape) + encoded.data
 
     def encode(self, value: Any, is_lenient: bool = False) -> Encoded:
         """Encodes a value whose shape is written by the caller."""
         data = self._exact(value, None)
-        return self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.defaults)
+        return self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.classes)
 
     def _exact(self, value: Any, before: Optional[bytes]) -> Optional[bytes]:
         """Encodes a value that has exactly the annotated types, and that the code of its classes leaves as it is."""
@@ -265,7 +266,7 @@ class Converter:
     def _dumped(self, value: Any, writing: Writing) -> Encoded:
         dumped = self._form.dump(value, writing)
         data, types = self._codec.with_facts(dumped) if writing.has_tags else (self._codec.encode(dumped), None)
-        return Encoded(data, types, defaults_of(frozenset([self._form, *writing.records])) if writing.records else self.defaults)
+        return Encoded(data, types, self.classes | writing.records)
 
     def _further_members(self, got: Any, encoded: Encoded) -> List[str]:
         """Returns the members that a class ignores in a dict which was given for it."""
