@@ -53,6 +53,7 @@ use crate::host::{Command, Starter};
 use crate::persist::StoreLink;
 use crate::rules::jobs::JobRecord;
 pub use crate::rules::jobs::{JobId, JobStatus};
+use crate::rules::runs::{History, UNFIT_CALL};
 use crate::rules::workflows;
 use crate::storage::{ActorKey, Store};
 use crate::values::letter::Letter;
@@ -506,17 +507,19 @@ impl JobHandle {
 
     /// Lets a job that has failed or timed out resume, at the steps that have failed. It cannot if it is a child or has sent undos. It needs `force` if
     /// it would repeat a call whose key has ended, or has a child that cannot be retried. A job that waits looks again at once.
-    /// One that is held does so too and, with `force`, skips the stored steps that it does not come to.
+    /// One that is held does so too. With `force`, it skips the stored steps that it does not come to, and drops the stored arguments and
+    /// fields that it does not know.
     pub async fn retry(&self, force: bool) -> Result<()> {
         let question = Question { is_forced: force, ..self.question(Topic::Retry) };
         self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await.map(drop)
     }
 
-    /// Returns the error of its last attempt if its arguments did not fit, and it has no steps. Not a stable interface.
+    /// Returns the reason if it is held because its arguments do not fit, and it has no steps. Not a stable interface.
     #[doc(hidden)]
     pub async fn rejection(&self) -> Result<Option<String>> {
         let job = self.record().await?;
-        Ok(JobInfo::of(&job).error.filter(|_| job.history.is_misfit && !job.history.has_steps))
+        let History { is_held, has_steps, problem, .. } = &job.history;
+        Ok(problem.strip_prefix(UNFIT_CALL).filter(|_| *is_held && !has_steps).map(str::to_owned))
     }
 
     /// Returns its arguments and its priority, from the store itself. Not a stable interface.

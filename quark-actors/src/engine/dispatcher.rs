@@ -19,7 +19,7 @@ use super::growth::{Growth, PATIENCE};
 use super::jobs::dropped::Dropped;
 use super::jobs::new_job::NewJob;
 use super::jobs::{erasures, order, reads};
-use super::messages::due_queues;
+use super::messages::{due_queues, held};
 use super::runs::active_rounds::ActiveRounds;
 use super::runs::courier::Courier;
 use super::runs::holders::{Answer, Question};
@@ -151,6 +151,16 @@ impl Dispatcher {
             Wakeup::Verdicts => {
                 self.wake(id.clone(), Wakeup::Jobs);
                 (Kind::Verdicts, Source::Store)
+            }
+            Wakeup::Aside => {
+                let (this, work) = (self.clone(), self.work());
+                return self.context.spawn(async move {
+                    // If the store fails, they are left to an operator or to the next view.
+                    if held::take_back(&this.context, &id).await != Ok(false) {
+                        this.wake(id, Wakeup::Messages);
+                    }
+                    drop(work);
+                });
             }
             Wakeup::Limit | Wakeup::Line => return,
             Wakeup::Ended(job) => {

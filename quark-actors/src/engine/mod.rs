@@ -15,6 +15,7 @@ pub(crate) mod controls;
 pub(crate) mod dispatcher;
 mod growth;
 pub(crate) mod handles;
+pub(crate) mod held_jobs;
 pub(crate) mod inspect;
 pub(crate) mod job_census;
 pub(crate) mod job_requests;

@@ -31,6 +31,7 @@ use super::messages::intake::{self, ENQUEUE, MESSAGES, partition_id};
 use super::messages::{admission, census};
 use super::reminders::calls::{CompletedCall, ReminderCalls};
 use super::reminders::due::DueReminders;
+use super::runs::hold_news::{HELD, HoldNews};
 use super::wakeup::Wakeup;
 use crate::base::clock::{Alarm, Clock, Poller, WorkGuard};
 use crate::persist::StoreLink;
@@ -256,7 +257,7 @@ impl Scanner {
     }
 }
 
-/// Takes [`SOON`], [`CHANGED`], and the messages, jobs and questions for types that no silo runs.
+/// Takes [`SOON`], [`CHANGED`], [`HELD`], and the messages, jobs and questions for types that no silo runs.
 struct ScannerHandler {
     shared: Arc<Shared>,
     is_for_messages: bool,
@@ -273,6 +274,10 @@ impl Handler for ScannerHandler {
             (CHANGED, Some((caller, runtime))) if self.is_for_messages => {
                 let caller = caller.clone();
                 runtime.spawn(async move { shared.queues.job_census().refresh(&caller, &shared.link).await });
+                drop(request.reply(Bytes::new()));
+            }
+            (HELD, Some((caller, _))) => {
+                HoldNews::of(caller).ask_for_look();
                 drop(request.reply(Bytes::new()));
             }
             (ENQUEUE | ASK, Some((caller, runtime))) if self.is_for_messages => {

@@ -33,6 +33,8 @@ const MAX_CARRIED: usize = 4 << 10;
 pub(crate) enum Wakeup {
     /// The queues for turns must be read.
     Messages,
+    /// Among the messages that are set aside, another silo may have held some.
+    Aside,
     /// The first job may be due, or have news.
     Jobs,
     /// The same for a job whose priority is known, and is not 0.
@@ -107,6 +109,7 @@ impl Wakeup {
         if method == RESUME {
             return match &payload[..] {
                 b"verdicts" => Self::Verdicts,
+                b"aside" => Self::Aside,
                 b"limit" => Self::Limit,
                 b"line" => Self::Line,
                 b"ready" => Self::Ready,
@@ -142,6 +145,7 @@ impl Wakeup {
             Self::Ready => "ready".into(),
             Self::Delays => "delays".into(),
             Self::Verdicts => "verdicts".into(),
+            Self::Aside => "aside".into(),
             Self::Limit => "limit".into(),
             Self::Line => "line".into(),
             Self::Ended(job) => job.to_string().into(),

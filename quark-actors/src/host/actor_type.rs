@@ -26,7 +26,7 @@ use crate::engine::runs::holders;
 use crate::engine::tasks::task_queues::TaskQueues;
 use crate::engine::tasks::worker;
 use crate::engine::wakeup::{RESUME, WAKE, Wakeup};
-use crate::engine::{job_requests, scanner};
+use crate::engine::{held_jobs, job_requests, scanner};
 use crate::host::{Host, Hosted, LateClaims};
 use crate::persist::options::Options;
 use crate::persist::settings::OperationOptions;
@@ -106,6 +106,7 @@ impl<H: Host> ActorType<H> {
             controls::declare_secrets(&context, context.operations().secrets.clone());
             TaskQueues::declare(&context, caller);
             worker::add(directory.runner().dispatcher(), caller);
+            held_jobs::watch(directory.runner().dispatcher(), caller);
             declared_crons::keep(&context, caller);
             retention::declare(&context, caller);
         })

@@ -17,7 +17,7 @@ use crate::engine::runs::journal_store::JournalStore;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
-use crate::rules::runs::Delivery;
+use crate::rules::runs::{Delivery, Halt};
 use crate::rules::workflows::{Activity, Journal, Level, StepPath, Witness};
 use crate::values::letter::{Letter, OutgoingMessage};
 
@@ -172,8 +172,20 @@ impl Steps {
     /// Holds the job, because its code does not fit what is stored. Steps that run are stored, and no other begins. The future returns
     /// `CANCELLED` once the run has ended, so that the code which awaits it can do nothing more.
     pub fn hold(&self, reason: String) -> BoxFuture<'static, Error> {
+        self.halt(Halt::UnfitJournal(reason))
+    }
+
+    /// The same after a step that has just stored a result which does not fit its type. The job then fails, and sends no undos. Not a
+    /// stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fail_for_result(&self, reason: String) -> BoxFuture<'static, Error> {
+        self.halt(Halt::UnfitResult(reason))
+    }
+
+    fn halt(&self, halt: Halt) -> BoxFuture<'static, Error> {
         self.journal().set_activity(self.level.step(), Activity::Halted);
-        self.job().hold(reason);
+        self.job().halt(halt);
         let this = self.clone();
         Box::pin(async move {
             this.journal().closed().await;

@@ -4,6 +4,7 @@
 
 pub(crate) mod attempt_policy;
 pub(crate) mod collection_rows;
+pub(crate) mod forcing;
 pub(crate) mod job_policy;
 pub(crate) mod letter;
 pub(crate) mod limit;

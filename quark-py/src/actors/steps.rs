@@ -135,6 +135,17 @@ impl Steps {
         run(py, bridge, async { Err(held.await) })
     }
 
+    /// The same for a step whose result does not fit, which fails the job without its undos.
+    fn fail_for_result<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        reason: String,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let failed = self.0.fail_for_result(reason);
+        run(py, bridge, async { Err(failed.await) })
+    }
+
     fn witness(&self) -> Witness {
         Witness::of(&self.0)
     }

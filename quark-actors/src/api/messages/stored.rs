@@ -76,7 +76,8 @@ impl StoredMessages {
     /// Makes messages due that have failed, and gives them their whole time again. One that was set aside goes to the end of its sender's
     /// queue. Leaves alone those that have not failed, are known to run, or have changed since they were listed.
     ///
-    /// A job that is older than its keys needs `force`, because the calls that it repeats can take effect again.
+    /// A job that is older than its keys needs `force`, because the calls that it repeats can take effect again. With it, a message that
+    /// is held loses the arguments and fields that its method does not know.
     ///
     /// # Errors
     /// Those of the store. Some of the messages may have been retried.
@@ -84,6 +85,7 @@ impl StoredMessages {
         let (now, mut too_old) = (self.0.now().await?.shown, 0);
         let changes = messages.iter().filter_map(|ListedMessage { work, .. }| {
             let rows = match work {
+                StoredWork::Message(message) if force => message.forced().retried(now)?,
                 StoredWork::Message(message) => message.retried(now)?,
                 StoredWork::Job(job) if job.history().attempts > 0 && job.history().claim.is_none() => {
                     job.hurried(now)

@@ -104,7 +104,7 @@ pub(crate) async fn end_wait(link: &StoreLink, id: &JobId, step: Option<&str>) -
         let name = match (chosen, step) {
             (Some(entry), _) => entry.path().to_string(),
             (None, None) if job.has_failure_pause() => record.waits_for,
-            (None, None) if job.row().state.is_delayed => "its delay".to_owned(),
+            (None, None) if job.row().state.is_delayed && !job.is_held() => "its delay".to_owned(),
             (None, Some(step)) if !all.is_empty() => {
                 return Err(Error::invalid("step", step, &format!("must be one of {names:?}")));
             }

@@ -131,3 +131,11 @@ pub(crate) async fn has_steps(link: &StoreLink, job: &StoredJob) -> Result<bool>
         }
     }
 }
+
+/// Returns true if a job has a signal that its last run has not seen.
+pub(crate) async fn has_new_signal(link: &StoreLink, job: &StoredJob) -> Result<bool> {
+    let mut has_signal = false;
+    let look = |_, _, entry: Entry| has_signal |= entry.kind() == EntryKind::Signal;
+    each_entry(link, job.id(), job.read_up_to().unwrap_or(0), look).await?;
+    Ok(has_signal)
+}

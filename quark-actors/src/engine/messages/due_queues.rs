@@ -41,8 +41,9 @@ pub(crate) struct DueQueues {
     clock: Clock,
     census: Census,
     job_census: JobCensus,
-    /// The limits whose line was looked at during the view with this version.
-    lines: Mutex<(u64, BTreeSet<ActorKey>)>,
+    /// The limits whose line was looked at during the view with this version, and the actors with the number of their messages that were
+    /// set aside.
+    lines: Mutex<(u64, BTreeSet<(ActorKey, u64)>)>,
     /// The time from which a count that begins finds no pause of before a set-back of the clock.
     trusted_from: Mutex<Option<Instant>>,
     /// By lane.
@@ -178,7 +179,8 @@ impl DueQueues {
         self.trusted_from.lock().expect("no panic while locked").is_some_and(|trusted| time < trusted)
     }
 
-    /// A new view may have brought another program, in which the steps that wait for a limit have other numbers, or no limit.
+    /// A new view may have brought another program, in which the steps that wait for a limit have other numbers, or no limit, and
+    /// which takes the messages that are held.
     async fn look_at_lines(&self, caller: &Caller, queues: &[QueueSummary]) {
         let calls: Vec<_> = {
             let (mut lines, version) =
@@ -186,11 +188,16 @@ impl DueQueues {
             if lines.0 != version {
                 *lines = (version, BTreeSet::new());
             }
-            let new = queues
-                .iter()
-                .filter(|listed| listed.queue == Queue::ASKING && lines.1.insert(listed.actor.clone()));
-            new.filter_map(|listed| Some(Wakeup::Line.call(caller, listed.actor.clone())?.into_future()))
-                .collect()
+            let call = |listed: &QueueSummary| {
+                let (wakeup, count) = match &listed.queue {
+                    queue if *queue == Queue::ASKING => (Wakeup::Line, 0),
+                    queue if *queue == Queue::ASIDE => (Wakeup::Aside, listed.length),
+                    _ => return None,
+                };
+                let is_new = lines.1.insert((listed.actor.clone(), count));
+                Some(is_new.then_some(wakeup)?.call(caller, listed.actor.clone())?.into_future())
+            };
+            queues.iter().filter_map(call).collect()
         };
         join_all(calls).await;
     }

@@ -3,4 +3,5 @@
 pub(crate) mod admission;
 pub(crate) mod census;
 pub(crate) mod due_queues;
+pub(crate) mod held;
 pub(crate) mod intake;

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::active_rounds::ActiveRounds;
 use super::attendant::Attendant;
+use super::hold_news::HoldNews;
 use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::strangers::Strangers;
@@ -292,6 +293,9 @@ impl Courier<'_> {
         }
         if delivery.report_ending(&ending, task_log.is_some()) {
             job_census::announce(self.caller);
+        }
+        if delivery.is_job() && ending == Ending::Held {
+            HoldNews::of(self.caller).announce(actor_type);
         }
         // Its last turn has ended it. That may have left no row.
         if delivery.is_job() && matches!(state, State::Over(Ending::Done)) {

@@ -45,14 +45,19 @@ pub(crate) struct Answer {
 
 impl Answer {
     pub(crate) fn of(caller: &Caller, holds: bool) -> Self {
-        Self { start: host::silo_data::<Start>(caller).0, holds }
+        Self { start: own_start(caller), holds }
     }
+}
+
+/// Returns the number that tells this start of the silo from all others.
+pub(crate) fn own_start(caller: &Caller) -> u64 {
+    host::silo_data::<Start>(caller).0
 }
 
 /// Returns this silo as a holder.
 pub(crate) fn own(caller: &Caller) -> Holder {
     let incarnation = caller.view().silo(caller.id().as_str()).map_or(0, |silo| silo.incarnation);
-    Holder { silo: caller.id().to_string(), incarnation, start: host::silo_data::<Start>(caller).0 }
+    Holder { silo: caller.id().to_string(), incarnation, start: own_start(caller) }
 }
 
 async fn ask(caller: &Caller, silo: SiloId, actor: &ActorKey, is_job: bool) -> Result<Option<Answer>> {
@@ -76,7 +81,7 @@ pub(crate) async fn fate(
     has_strangers: bool,
 ) -> Fate {
     // An actor has one round of each kind at a time, so this silo has no other run.
-    if holder.start == host::silo_data::<Start>(caller).0 {
+    if holder.start == own_start(caller) {
         return Fate::HasLetGo;
     }
     let known =

@@ -5,6 +5,7 @@ pub(crate) mod attendant;
 pub(crate) mod cancelled_jobs;
 pub(crate) mod courier;
 mod crashes;
+pub(crate) mod hold_news;
 pub(crate) mod holders;
 pub(crate) mod journal_store;
 mod rests;

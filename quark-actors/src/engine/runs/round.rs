@@ -133,8 +133,8 @@ impl Round<'_> {
     fn progress(&self, ending: &Result<Ending>, moves_on: bool) -> Progress {
         match ending {
             Ok(Ending::Done | Ending::GivenUp(_)) => Progress::Gone,
-            Ok(Ending::Repeat(_) | Ending::Held(_)) if moves_on => Progress::Gone,
-            Ok(Ending::Repeat(_) | Ending::Held(_) | Ending::Suspended(_) | Ending::Superseded) => {
+            Ok(Ending::Repeat(_)) if moves_on => Progress::Gone,
+            Ok(Ending::Repeat(_) | Ending::Held | Ending::Suspended(_) | Ending::Superseded) => {
                 Progress::Changed
             }
             Ok(Ending::Released) if self.courier.context.options().clock.rehearsal().is_some() => {
@@ -328,7 +328,9 @@ impl Round<'_> {
         {
             return self.courier.commit(rows).await.map(|_| Next::Again);
         }
-        let (Some(due), now) = (job.row().due(), link.now().await?.shown) else { return Ok(Next::Nothing) };
+        let now = link.now().await?.shown;
+        let is_new_here = job.awaits_try_by(holders::own_start(caller), now);
+        let Some(due) = is_new_here.then_some(now).or(job.row().due()) else { return Ok(Next::Nothing) };
         let is_for_workers =
             job.policy().runs_anywhere() && self.courier.context.job_policy().runs_anywhere();
         let gives_way = (self.gives_way)(job.row().start.priority) && !is_for_workers;
@@ -344,6 +346,11 @@ impl Round<'_> {
             job_census::announce(caller);
         } else if is_for_workers && slot.is_none() {
             return Box::pin(self.courier.release_task(job)).await.map(|()| Next::Nothing);
+        } else if job.stands_still()
+            && !is_new_here
+            && !(job.may_be_tried(now) && Box::pin(reads::has_new_signal(link, &job)).await?)
+        {
+            self.courier.commit(job.with_news_passed_over()).await?;
         } else if job.gathering(now).is_some()
             && let Some(rows) = Box::pin(gatherings::counted(link, &job, now)).await?
         {

@@ -152,8 +152,8 @@ impl<'a> TaskLog<'a> {
                 let most = left.map(|left| format!(" of {}", attempt.saturating_add(left))).unwrap_or_default();
                 self.warn(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
             }
-            (Ending::Held(_), _) if self.run.stored_job().is_held() => {}
-            (Ending::Held(_), _) => {
+            (Ending::Held, _) if self.run.stored_job().is_held() => {}
+            (Ending::Held, _) => {
                 self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())));
             }
             // Only the store can tell whether the job goes on.

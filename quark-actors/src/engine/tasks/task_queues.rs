@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quark_core::{Caller, host};
+use quark_core::{Caller, TaskDefinitions, host};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::engine::controls::{self, Control, INTERVAL};
 use crate::persist::type_context::TypeContext;
+use crate::storage::jobs::JobRow;
 
 pub(crate) const DEFAULT_QUEUE: &str = "default";
 
@@ -52,5 +53,13 @@ impl TaskQueues {
 
     pub(crate) fn into_map(self) -> BTreeMap<String, String> {
         self.0
+    }
+}
+
+/// Returns true if a worker with these definitions takes the queue that a task is in.
+pub(crate) fn takes_queue_of(tasks: &TaskDefinitions, task: &JobRow) -> bool {
+    match task.start.queue.as_str() {
+        "" => tasks.queue_of(&task.id.actor().actor_type).is_none_or(|own| tasks.takes(own)),
+        named => tasks.takes(named),
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use quark_core::host::Reason;
 use quark_core::{Error, ErrorKind, Result, Text};
 
 use super::progress::{JobProgress, new_version};
@@ -118,13 +119,18 @@ impl JobEnd<'_> {
         }
     }
 
+    /// A result comes after its effects, so one that is unfit takes none of them back.
+    fn is_undone(&self) -> bool {
+        self.outcome.as_ref().is_err_and(|error| error.reason() != Some(Reason::UnfitResult))
+    }
+
     /// Returns the next undos, and the entry that counts them if they are not the last.
     pub(crate) fn next_undos(&self) -> (Vec<RowChange>, Option<Entry>) {
         let sent = self.entries.get(&StepPath::default(), EntryKind::Undone);
         let (commits, before) = sent.map_or((0, 0), |sent| (sent.number(), sent.count() as usize));
         let mut all = self.entries.undos();
         // The job's code may have dropped a race between its decision and its end.
-        all.retain(|outcome| self.outcome.is_err() || self.entries.has_lost(&outcome.path()));
+        all.retain(|outcome| self.is_undone() || self.entries.has_lost(&outcome.path()));
         let changes = undos_for_one_commit(self.job, all.iter().copied().skip(before));
         let count = before + changes.len();
         (changes, (count < all.len()).then(|| Entry::of_sent_undos(commits + 1, count as u32)))
@@ -256,7 +262,8 @@ impl JobEnd<'_> {
             doubts: self.entries.doubts(self.outcome.is_ok()),
             unread_signals: self.entries.signals_left(self.has_successor),
             has_sent_undos: self.outcome.as_ref().is_err_and(|cause| {
-                !self.entries.undos().is_empty() || Retrial::new(self.entries, cause).meets_undone_loser()
+                self.is_undone() && !self.entries.undos().is_empty()
+                    || Retrial::new(self.entries, cause).meets_undone_loser()
             }),
             is_told: has_listener
                 || body.on_error.is_some()

@@ -1,7 +1,7 @@
 //! A job in its [row](crate::storage::jobs), and the changes for each way in which it can go on. No I/O or clocks.
 //!
 //! 1. **Whatever replaces the state of a job names its version.** All but the commits of a running job also renew it.
-//! 2. **Only a run ends a job that was ever claimed**, unless that expires before its code has begun. Others add a [verdict](verdicts), which the beginning of a step with an undo,
+//! 2. **Only a run ends a job that was ever claimed**, unless that expires or is [held](hold) before its code has begun. Others add a [verdict](verdicts), which the beginning of a step with an undo,
 //!    and of a child, requires to be absent. Such a job ends when those steps have, and runs only up to them.
 //! 3. **The ending commit holds all that the job owes**: its last undos, and what its parent, its children and its limits are told.
 //! 4. **A job with a handle, a parent, a timeout or steps is remembered.** Any other is forgotten by its ending.
@@ -13,6 +13,7 @@ mod command;
 mod ending;
 mod first_start;
 mod gathering;
+mod hold;
 mod line;
 pub(crate) mod migration;
 mod place_event;

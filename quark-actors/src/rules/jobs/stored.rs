@@ -17,7 +17,7 @@ use super::verdicts::{self, cancellation};
 use crate::persist::rows::Rows;
 use crate::rules::runs::history::History;
 use crate::rules::runs::run::Ending;
-use crate::rules::workflows::{Dismissal, Entries, Entry, JournalRows, Mark, News, Rest, StepPath};
+use crate::rules::workflows::{Dismissal, Entries, Entry, JournalRows, News, Rest, StepPath};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{
     JobChange, JobCondition, JobId, JobRow, JobState, JobStatus, NewJob, Stage, WholeJob,
@@ -297,6 +297,11 @@ impl StoredJob {
         self.read_up_to.is_none()
     }
 
+    /// Returns the position of the last entry that its last run has read.
+    pub(crate) fn read_up_to(&self) -> Option<u64> {
+        self.read_up_to
+    }
+
     /// Returns true if no run has read the entry at this position. After a crash, any may have been read.
     pub(crate) fn is_unread(&self, position: u64) -> bool {
         self.read_up_to.is_some_and(|read| position > read)
@@ -313,11 +318,6 @@ impl StoredJob {
 
     pub(crate) fn is_paused(&self) -> bool {
         self.progress.is_paused
-    }
-
-    /// Returns true while its runs cannot follow its journal.
-    pub(crate) fn is_held(&self) -> bool {
-        self.history().is_held && !self.status().has_ended()
     }
 
     /// Returns true while the job itself, and not one of its steps, waits for its next attempt.
@@ -459,11 +459,16 @@ impl StoredJob {
     ) -> Rows {
         let waiting = || self.progress.due(JobStatus::Waiting, history);
         let progress = match ending {
-            Ending::Repeat(due) | Ending::Held(due) => {
+            Ending::Repeat(due) => {
                 let due = Some(to_millis(*due));
-                let waits_for = if history.is_held { "a rollback or a fix" } else { "its next attempt" };
-                JobProgress { wakes: due, retry_at: due, waits_for: waits_for.to_owned(), ..waiting() }
+                JobProgress {
+                    wakes: due,
+                    retry_at: due,
+                    waits_for: "its next attempt".to_owned(),
+                    ..waiting()
+                }
             }
+            Ending::Held => waiting().standing_still(),
             Ending::Suspended(due) => JobProgress {
                 wakes: (*due < *NEVER).then(|| to_millis(*due)),
                 gathering: rest.and_then(|rest| Gathering::of(rest, news)),
@@ -471,13 +476,18 @@ impl StoredJob {
             },
             _ => self.progress.due(JobStatus::Queued, history),
         };
-        self.replaced(&JobProgress {
+        let mut rows = self.replaced(&JobProgress {
             news_read: news.count,
             read_up_to: news.position,
             is_paused,
             unread_signals,
             ..progress
-        })
+        });
+        // A store may have dropped it from its index of expiries when it was claimed.
+        if *ending == Ending::Held && history.began.is_none() && self.expiry().is_some() {
+            rows.push(self.expiry_indexed());
+        }
+        rows
     }
 
     /// Returns its note if it only waits for the children of one group, and nothing but news makes it due.
@@ -569,16 +579,6 @@ impl StoredJob {
         self.replaced(&self.progress.due(JobStatus::Queued, &self.history().without_troubles(now)))
     }
 
-    /// The same for one that is held. With force, it may leave out the stored steps that it does not come to.
-    pub(crate) fn released_from_hold(&self, entries: &Entries, is_forced: bool, now: SystemTime) -> Rows {
-        let skip =
-            is_forced.then(|| self.journal().added(&entries.marked(&StepPath::default(), Mark::Skipped)));
-        // A run that has just begun to try again keeps its claim.
-        let mut rows = if self.history().claim.is_some() { self.rows(Vec::new()) } else { self.hurried(now) };
-        rows.extend(skip);
-        rows
-    }
-
     /// Returns the rows that end its pause, if that has begun after `time`: the store's clock was set back since.
     pub(crate) fn unpaused_after(&self, time: SystemTime) -> Option<Rows> {
         let has_begun_later =
@@ -592,6 +592,9 @@ impl StoredJob {
         let has_run = self.history().claim.is_some();
         let mut rows = match has_run {
             true => self.rows(Vec::new()),
+            // A worker that has started during the pause has not tried it.
+            false if self.is_held() && !is_paused => self
+                .replaced(&JobProgress { is_paused, ..self.progress.due(JobStatus::Queued, self.history()) }),
             false => self.replaced(&JobProgress { is_paused, ..self.progress().clone() }),
         };
         if is_paused != entries.is_paused() && (has_run || !is_paused) {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::code::{EndedCode, Grace, JobCode, StopReason};
 use super::message::report_given_up;
 use super::reports::Reports;
-use super::run::{Context, Ending, Event, Run, State, is_crash};
+use super::run::{Context, Ending, Event, Halt, Run, State, is_crash, unfit_result};
 use super::stop_flag::StopFlag;
 use super::stored_work::StoredWork;
 use super::watched::Watched;
@@ -209,9 +209,14 @@ impl Delivery {
                 Event::Abandoned
             };
         }
+        if let Event::Failed(error) | Event::Rejected(error) = &event
+            && self.is_unfit_call(error)
+        {
+            self.report(Event::Halted(Halt::UnfitCall(error.message().to_owned())));
+        }
         if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
             if let Some(reason) = self.misfit_of(journal, &event) {
-                self.report(Event::Held(reason));
+                self.report(Event::Halted(Halt::UnfitJournal(reason)));
             }
             match event {
                 Event::Returned | Event::Suspended { unsure_since: None, .. } => {
@@ -224,14 +229,8 @@ impl Delivery {
             }
         }
         let event = match (event, self.result.get()) {
-            (Event::Returned, Some(Err(error))) => Event::Failed(
-                error.clone().with_delivered(Delivered::Yes).with_retry_advice(RetryAdvice::Never),
-            ),
-            // Its caller waits to hear that the arguments do not fit.
-            (Event::Failed(error), _)
-                if error.kind() == ErrorKind::InvalidArgument && self.is_awaited_and_new() =>
-            {
-                Event::Failed(error.with_retry_advice(RetryAdvice::Never))
+            (Event::Returned, Some(Err(error))) => {
+                Event::Failed(unfit_result(error.clone().with_delivered(Delivered::Yes)))
             }
             (Event::Refused(error), _) if self.was_held_up_by_branch(&error) => {
                 Event::RefusedBefore(error.with_explicit_refusal(true))
@@ -262,11 +261,6 @@ impl Delivery {
     fn misfit_of(&self, journal: &Journal, event: &Event) -> Option<String> {
         let is_before_steps = || self.work.history().has_steps && !journal.has_begun();
         let error = match event {
-            Event::Failed(error) | Event::Rejected(error)
-                if error.kind() == ErrorKind::InvalidArgument && is_before_steps() =>
-            {
-                return Some(format!("its stored call does not fit: {}", error.message()));
-            }
             Event::Failed(error) if error.kind() == ErrorKind::HandlerFailed && !is_crash(error) => {
                 Some(error)
             }
@@ -298,11 +292,11 @@ impl Delivery {
         run_context(&self.context, has_used_key).with_retry(self.retry.as_deref())
     }
 
-    /// The arguments of a task may fit the next worker, as during a deploy.
-    fn is_awaited_and_new(&self) -> bool {
-        self.work.body().is_tracked
-            && !self.context.job_policy().runs_anywhere()
-            && !self.read(|run| run.history().has_steps)
+    /// Returns true for the error with which a method is rejected before its code has begun.
+    fn is_unfit_call(&self, error: &Error) -> bool {
+        (error.kind(), error.delivered()) == (ErrorKind::InvalidArgument, Delivered::No)
+            && !self.is_cancelled()
+            && !self.journal.as_ref().is_some_and(|journal| journal.has_begun())
     }
 
     /// Returns true for an error of work that a stop has cut off, or whose calls find no silo because this is the last one.
@@ -382,7 +376,7 @@ impl Delivery {
         match (ending.clone(), latest) {
             (Ending::Repeat(due), Some(latest)) => Ending::Repeat(due.min(latest)),
             (Ending::Suspended(due), Some(latest)) => Ending::Suspended(due.min(latest)),
-            (Ending::Held(due), Some(latest)) => Ending::Held(due.min(latest)),
+            (Ending::Held, Some(SystemTime::UNIX_EPOCH)) => Ending::Released,
             (ending, _) => ending,
         }
     }
@@ -395,7 +389,7 @@ impl Delivery {
                 let freed = journal.entries(|all| places_freed(self.stored_job().journal(), all, true));
                 [freed, self.added(&journal.after_failure())].concat()
             }
-            Ending::Held(_) => journal.entries(|all| places_freed(self.stored_job().journal(), all, true)),
+            Ending::Held => journal.entries(|all| places_freed(self.stored_job().journal(), all, true)),
             Ending::Suspended(_) => self.added(&journal.skipped()),
             Ending::Released => self.added(&journal.cancellations()),
             _ => Vec::new(),
@@ -491,13 +485,17 @@ impl Delivery {
         if matches!(ending, Ending::Done | Ending::GivenUp(_) | Ending::Suspended(_)) {
             self.warn_of_skipped();
         }
-        let is_held = matches!(ending, Ending::Held(_));
+        let is_held = *ending == Ending::Held;
         let has_changed = is_held != self.work.history().is_held;
         if is_held && has_changed {
             let (ActorKey { actor_type, actor_id }, method) = (self.work.actor(), self.work.method());
-            let (id, reason) = (self.stored_job().id(), self.read(|run| run.history().problem.clone()));
+            let (what, id) = match self.work.job() {
+                Some(job) => ("job", job.id().to_string()),
+                None => ("message", self.work.id().to_string()),
+            };
+            let reason = self.read(|run| run.history().problem.clone());
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, reason,
-                "a job is held, because its code does not fit what it has stored; it resumes after a rollback or a fix");
+                "a {what} is held, because its code does not fit what it has stored; it resumes after a rollback or a fix");
         }
         self.job_end(ending, None, |end| end.report(has_task_log)) == Some(true) || has_changed
     }
@@ -749,7 +747,11 @@ impl Delivery {
 
     /// The same for a run that cannot follow its journal.
     pub(crate) fn hold(&self, reason: String) {
-        self.report(Event::Held(reason));
+        self.halt(Halt::UnfitJournal(reason));
+    }
+
+    pub(crate) fn halt(&self, halt: Halt) {
+        self.report(Event::Halted(halt));
         self.leave();
     }
 
@@ -828,7 +830,7 @@ impl Delivery {
 
     /// Has a job that is given up run once more, if one of its steps with an undo has no outcome. A hold does not put off a verdict.
     pub(crate) fn defer_if_unsettled(&self) {
-        if self.read(|run| matches!(run.state(), State::Recording(Ending::Held(_)))) {
+        if self.read(|run| *run.state() == State::Recording(Ending::Held)) {
             self.revoke();
         }
         if let (Some(journal), State::Recording(Ending::GivenUp(error))) =
@@ -842,8 +844,9 @@ impl Delivery {
 
     /// Returns the time at which a job is cancelled, and its verdict then.
     pub(crate) fn timeout(&self) -> Option<(SystemTime, Error)> {
-        let timeout = self.time_limit()?;
-        Some((from_millis(self.work.history().began?) + timeout, timed_out(timeout)))
+        let (timeout, history) = (self.time_limit()?, self.work.history());
+        let time_held = Duration::from_millis(history.time_held);
+        Some((from_millis(history.began?) + time_held + timeout, timed_out(timeout)))
     }
 
     pub(crate) fn time_limit(&self) -> Option<Duration> {

@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use prost::Message;
+use quark_core::Error;
 use quark_core::host::{RetryAdvice, cut};
-use quark_core::{Delivered, Error, ErrorKind};
 
 use super::interruption::Interruption;
 use crate::storage::{from_millis, to_millis};
@@ -19,6 +19,8 @@ const MAX_EARLIER_TEXT: usize = 300;
 const CRASH: [&str; 2] = ["silo ", " ended while it ran"];
 /// The first rest of a run that is not known to be idle. Each replay may rest twice as long, so that any live code comes to its end.
 const UNSURE_REST: Duration = Duration::from_secs(300);
+/// The most silos that are remembered to have held it. With more that run at once, they would try it in turn for ever.
+const MAX_HELD_BY: usize = 1_024;
 
 /// Times are Unix milliseconds.
 #[derive(Clone, PartialEq, Message)]
@@ -45,7 +47,7 @@ pub(crate) struct History {
     /// The pauses in a row, each of which doubles the next.
     #[prost(uint32, tag = "8")]
     pub(crate) pauses: u32,
-    /// The beginning of the last pause.
+    /// The beginning of the last pause. While it is held, the time up to which `time_held` has counted.
     #[prost(int64, optional, tag = "9")]
     pub(crate) paused_at: Option<i64>,
     /// Only for a reminder, which is set aside in its next turn.
@@ -66,13 +68,11 @@ pub(crate) struct History {
     /// Only in a job that was stored as a message of a queue: it was removed from that queue, and only ends.
     #[prost(bool, tag = "15")]
     pub(crate) was_dropped: bool,
-    /// In the last attempt, its method was missing, or its arguments did not fit.
-    #[prost(bool, tag = "16")]
-    pub(crate) is_misfit: bool,
+    // Stored histories may have the tag 16.
     /// The crashes in a row before a job came to a wait. They count again from the next attempt of a step on.
     #[prost(uint32, tag = "17")]
     pub(crate) crashes_before_wait: u32,
-    /// The last run of a job could not follow its journal, for the reason in `problem`.
+    /// The code of its last run did not fit what is stored, for the reason in `problem`.
     #[prost(bool, tag = "18")]
     pub(crate) is_held: bool,
     /// Its suspensions in a row for which nobody knew whether it was idle.
@@ -96,6 +96,12 @@ pub(crate) struct History {
     /// The first failure and the latest ones before `problem`. Of a row of equal errors, only the last counts.
     #[prost(message, repeated, tag = "70")]
     pub(crate) earlier_failures: Vec<EarlierFailure>,
+    /// The [starts](Holder::start) of the silos that have held it since its last progress.
+    #[prost(fixed64, repeated, tag = "80")]
+    pub(crate) held_by: Vec<u64>,
+    /// The milliseconds for which a job was held since it `began`. They do not count towards its timeout.
+    #[prost(uint64, tag = "81")]
+    pub(crate) time_held: u64,
 }
 
 /// A failure that another has followed. It is stored, so its form is frozen.
@@ -120,7 +126,6 @@ impl History {
             self.earlier_failures.push(EarlierFailure { attempt: self.attempts, error });
         }
         (self.attempts, self.problem) = (self.attempts.saturating_add(1), problem);
-        self.is_misfit = error.kind() == ErrorKind::InvalidArgument && error.delivered() == Delivered::No;
         self.is_postponed = matches!(error.retry_advice(), Some(RetryAdvice::After(_)));
         (self.claim, self.is_held, self.is_between_attempts) = (None, false, true);
     }
@@ -131,11 +136,28 @@ impl History {
     }
 
     /// Notes a run that is held. That is no attempt, and brings the job no nearer to being given up.
-    pub(crate) fn hold(&mut self, reason: &str, now: SystemTime) {
-        let pauses = self.pauses.saturating_add(1);
+    pub(crate) fn hold(&mut self, reason: &str, silo: u64, now: SystemTime) {
+        // A try that has come no further counts as a part of the hold.
+        let since = self.paused_at.filter(|_| self.is_held).unwrap_or_else(|| to_millis(now));
         self.forget_troubles();
         (self.problem, self.is_postponed) = (cut(reason, MAX_PROBLEM), false);
-        (self.is_held, self.pauses, self.paused_at, self.claim) = (true, pauses, Some(to_millis(now)), None);
+        (self.is_held, self.paused_at, self.claim) = (true, Some(since), None);
+        self.held_by.retain(|other| *other != silo);
+        self.held_by.insert(0, silo);
+        self.held_by.truncate(MAX_HELD_BY);
+    }
+
+    /// Returns true if it is held, and the silo with this start has not tried it yet.
+    pub(crate) fn is_held_by_others(&self, silo: u64) -> bool {
+        self.is_held && !self.held_by.contains(&silo)
+    }
+
+    /// Brings `time_held` up to date.
+    pub(crate) fn count_time_held(&mut self, now: SystemTime) {
+        if let Some(since) = self.paused_at.filter(|_| self.is_held) {
+            self.time_held += u64::try_from(to_millis(now) - since).unwrap_or(0);
+            self.paused_at = Some(to_millis(now));
+        }
     }
 
     /// Counts a suspension of a run that may not have been idle, and has rested since `began`. Returns when the job is due again, which
@@ -213,6 +235,8 @@ impl History {
     pub(crate) fn without_troubles(&self, now: SystemTime) -> Self {
         let mut history =
             Self { keys_until: self.keys_until.filter(|_| !self.has_outlived_keys(now)), ..self.clone() };
+        history.count_time_held(now);
+        history.held_by.clear();
         history.forget_troubles();
         history
     }

@@ -14,6 +14,7 @@ use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobId;
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis};
+use crate::values::forcing::forced_arguments;
 use crate::values::letter::{Body, MAX_FAILURE, StoredError, without_middle};
 
 /// The longest pause of a stored message whose history lacks `paused_at`.
@@ -96,15 +97,12 @@ impl QueuedMessage {
     pub(crate) fn ended(&self, ending: &Ending, history: &History, remark: &str) -> Rows {
         self.rows(match ending {
             Ending::Done => vec![self.removal()],
-            // It must hold up no other message from outside. Those of transactions keep their order, unless they cannot be read.
-            Ending::Repeat(due)
-                if self.queue == Queue::OUTSIDE || self.queue == Queue::TRANSACTIONS && history.is_misfit =>
-            {
+            // It must hold up no other message from outside.
+            Ending::Repeat(due) if self.queue == Queue::OUTSIDE => {
                 self.moves(Queue::alone(self.id()), progress(history, *due))
             }
-            Ending::Repeat(due) | Ending::Suspended(due) | Ending::Held(due) => {
-                vec![self.update(progress(history, *due))]
-            }
+            Ending::Repeat(due) | Ending::Suspended(due) => vec![self.update(progress(history, *due))],
+            Ending::Held => self.moves(Queue::ASIDE, at_once(history)),
             Ending::GivenUp(error) => {
                 let aside = || set_aside(&self.actor, self.stored.clone(), history.clone(), error, remark);
                 vec![self.removal(), on_error(&self.body, error).unwrap_or_else(aside)]
@@ -131,6 +129,16 @@ impl QueuedMessage {
         }
         (self.history.attempts > 0 && self.history.claim.is_none())
             .then(|| self.rows_at(false, vec![self.update(progress)]))
+    }
+
+    /// Returns it with arguments whose reader drops what it does not know, if it is held.
+    pub(crate) fn forced(&self) -> Self {
+        let mut forced = self.clone();
+        if let Some(arguments) = forced_arguments(&self.body).filter(|_| self.history.is_held) {
+            forced.body.arguments = arguments;
+            forced.stored.body = forced.body.encode_to_vec().into();
+        }
+        forced
     }
 
     // ---- Rows ----------------------------------------------------------------------------------------------------

@@ -27,7 +27,9 @@ pub(crate) use self::history::{History, Holder};
 pub(crate) use self::interruption::Interruption;
 pub(crate) use self::message::QueuedMessage;
 pub(crate) use self::purpose::Purpose;
-pub(crate) use self::run::{Context as RunContext, Ending, Event, MAX_CRASHES, Run, State, is_crash};
+pub(crate) use self::run::{
+    Context as RunContext, Ending, Event, Halt, MAX_CRASHES, Run, State, UNFIT_CALL, is_crash,
+};
 pub(crate) use self::stored_work::StoredWork;
 use crate::storage::ActorKey;
 

@@ -12,13 +12,14 @@
 //!    [steps](super::journal), only the keys that it uses outside of steps count. A crash would hide the keys of a job without
 //!    steps, so its claim presumes one, until its run has ended without.
 //! 7. **A task either begins or is withdrawn.** One whose code has not begun may be released as if it had never been claimed.
-//! 8. **A run that is held ends as such**, however its method ends. Only the job's verdict replaces that.
+//! 8. **A run that is held ends as such**, however its method ends. Only the job's verdict replaces that. The same holds for a run that
+//!    a step has failed with an unfit result.
 //! 9. **Code that has begun and is cut off was *interrupted***, and so was any job whose claim is found. If its task says so, the job
 //!    then fails. Otherwise an `attempt_timeout` counts as a failure, and a stop as nothing.
 
 use std::time::{Duration, SystemTime};
 
-use quark_core::host::RetryAdvice;
+use quark_core::host::{Reason, RetryAdvice};
 use quark_core::{Error, ErrorKind};
 
 use super::OperationKind;
@@ -67,8 +68,8 @@ pub(crate) enum Ending {
     Released,
     /// A job only waits, and runs again at this time.
     Suspended(SystemTime),
-    /// A job could not follow its journal, and tries again at this time.
-    Held(SystemTime),
+    /// Its code does not fit what is stored, so no time makes it due.
+    Held,
     /// What is stored has changed since it was read.
     Superseded,
 }
@@ -133,8 +134,8 @@ pub(crate) enum Event {
         /// The beginning of its rest, unless it is known to be idle.
         unsure_since: Option<SystemTime>,
     },
-    /// It cannot follow its journal, for this reason.
-    Held(String),
+    /// The method is about to end, and that does not count.
+    Halted(Halt),
     /// Its method then ends with the stored error of a step, which has had to wait for the job's other threads.
     RefusedBefore(Error),
     /// The state that it was to watch has changed already, or may have.
@@ -148,6 +149,24 @@ pub(crate) enum Event {
     Deferred,
     /// Nobody waits for a cancelled job any longer.
     Abandoned,
+}
+
+/// Why a run cannot go on.
+pub(crate) enum Halt {
+    /// Its method is missing, or does not take its arguments. Its code has not begun.
+    UnfitCall(String),
+    /// It cannot follow its journal.
+    UnfitJournal(String),
+    /// A step has stored a result that does not fit its type.
+    UnfitResult(String),
+}
+
+/// Begins the reason why work with an [unfit call](Halt::UnfitCall) is held.
+pub(crate) const UNFIT_CALL: &str = "its stored call does not fit: ";
+
+/// Returns the error with which a job ends because of a result that comes after its effects.
+pub(crate) fn unfit_result(error: Error) -> Error {
+    error.with_retry_advice(RetryAdvice::Never).with_reason(Reason::UnfitResult)
 }
 
 impl Event {
@@ -220,8 +239,9 @@ pub(crate) struct Run {
     last_turn: LastTurn,
     /// The ending of a job, once its claim is stored or its method has ended.
     decided: Option<Ending>,
-    /// Why it is held.
-    hold: Option<String>,
+    halt: Option<Halt>,
+    /// The [start](Holder::start) of this silo.
+    silo: u64,
     /// The error of an attempt that is worth a report.
     failure: Option<Error>,
     pause: Option<Duration>,
@@ -244,7 +264,8 @@ impl Run {
             waits_for_limit: false,
             last_turn: LastTurn::Open,
             decided: None,
-            hold: None,
+            halt: None,
+            silo: 0,
             failure: None,
             pause: None,
         }
@@ -312,7 +333,11 @@ impl Run {
             }
             (Queued, Event::Cancelled) => self.released(),
             (Queued, Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
-            (Queued, Event::Rejected(_)) if self.hold.is_some() => self.held(cx),
+            (Queued, Event::Rejected(_)) | (Committing { has_succeeded: false }, Event::Failed(_))
+                if self.halt.is_some() =>
+            {
+                self.halted(cx)
+            }
             (Queued, Event::Rejected(error)) => self.failed(error, false, cx),
 
             (Running, Event::HandedIn { has_succeeded }) => Committing { has_succeeded },
@@ -338,6 +363,7 @@ impl Run {
             (Running, Event::Progressed) => {
                 self.history.forget_unsure_suspensions();
                 self.history.forget_troubles();
+                self.history.held_by.clear();
                 Running
             }
             (Running, Event::WaitsForLimit) => {
@@ -369,11 +395,11 @@ impl Run {
                 self.history.watched = None;
                 Recording(Ending::Suspended(SystemTime::UNIX_EPOCH))
             }
-            (state @ (Queued | Running), Event::Held(reason)) => {
-                self.hold.get_or_insert(reason);
+            (state @ (Queued | Running | Committing { has_succeeded: false }), Event::Halted(halt)) => {
+                self.halt.get_or_insert(halt);
                 state
             }
-            (Recording(Ending::Held(_)), Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
+            (Recording(Ending::Held), Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
             (Running, Event::Revoked(error)) => {
                 self.decided = Some(Ending::GivenUp(error));
                 Stopping
@@ -390,9 +416,9 @@ impl Run {
             (Running, Event::Cancelled) if is_job => Stopping,
             (Running | Stopping, event) if event.ends_method() && self.has_finished() => Over(Ending::Done),
             (Running | Stopping, event)
-                if event.ends_method() && self.hold.is_some() && self.decided.is_none() =>
+                if event.ends_method() && self.halt.is_some() && self.decided.is_none() =>
             {
-                self.held(cx)
+                self.halted(cx)
             }
             (Stopping, Event::Failed(error)) if is_crash(&error) && self.decided.is_none() => {
                 self.failed(error, true, cx)
@@ -438,7 +464,7 @@ impl Run {
     /// Returns the state after an interruption; `None` if the event has its usual effect.
     fn interrupted(&mut self, how: Interruption, event: &Event, cx: &Context<'_>) -> Option<State> {
         let error = match event {
-            _ if self.decided.is_some() || self.hold.is_some() => return None,
+            _ if self.decided.is_some() || self.halt.is_some() => return None,
             _ if !self.policy.fails_if_interrupted() => (how == Interruption::AttemptTimeout)
                 .then(|| cx.retry.judge(Interruption::timeout_error(self.policy)))?,
             Event::Failed(error) if self.state == State::Running => how.final_error(self.policy, Some(error)),
@@ -451,7 +477,12 @@ impl Run {
         let (history, is_job) = (&mut self.history, self.kind == OperationKind::Job);
         let earlier =
             if is_job { history.drop_claim_of_job(has_crashed) } else { history.drop_claim(has_crashed) };
-        history.watched = None;
+        (history.watched, self.silo) = (None, holder.start);
+        history.count_time_held(cx.now);
+        // Without steps, nothing would show that its code fits by now, however long that runs.
+        if history.is_held && !history.has_steps {
+            history.forget_troubles();
+        }
         history.interruption.take_if(|_| !self.policy.fails_if_interrupted());
         let interrupted = history.interruption.map(|_| history.interruption().final_error(self.policy, None));
         self.decided = interrupted.or_else(|| self.obstacle(cx.now, cx)).map(Ending::GivenUp);
@@ -461,6 +492,9 @@ impl Run {
         }
         if is_job {
             self.is_first = self.history.began.is_none();
+            if self.is_first {
+                self.history.time_held = 0;
+            }
             self.history.began.get_or_insert(to_millis(cx.now));
         }
         self.presumes_key = is_job && !self.history.has_steps && self.history.keys_until.is_none();
@@ -516,11 +550,18 @@ impl Run {
         }
     }
 
-    fn held(&mut self, cx: &Context<'_>) -> State {
-        let pause = cx.retry.pause(self.history.pauses, cx.chance).max(SHORTEST_PAUSE);
-        self.history.hold(&self.hold.take().unwrap_or_default(), cx.now);
-        self.pause = Some(pause);
-        State::Recording(Ending::Held(whole_millis(cx.now + pause)))
+    fn halted(&mut self, cx: &Context<'_>) -> State {
+        let reason = match self.halt.take() {
+            Some(Halt::UnfitResult(reason)) => return self.repeat(unfit_result(reason.into()), true, cx),
+            Some(Halt::UnfitJournal(reason)) => reason,
+            Some(Halt::UnfitCall(reason)) => {
+                self.history.began.take_if(|_| self.is_first && !self.history.has_steps);
+                format!("{UNFIT_CALL}{reason}")
+            }
+            None => String::new(),
+        };
+        self.history.hold(&reason, self.silo, cx.now);
+        State::Recording(Ending::Held)
     }
 
     fn failed(&mut self, error: Error, is_of_method: bool, cx: &Context<'_>) -> State {

@@ -16,6 +16,7 @@ use super::signals::{Misfit, Route, Signal, Signals, name_in};
 use crate::rules::runs::history::History;
 use crate::storage::jobs::{EntryKey, JobId, StoredEntry};
 use crate::storage::{from_millis, to_millis};
+use crate::values::forcing::forced;
 use crate::values::letter::{OutgoingMessage, StoredError};
 use crate::values::limit::Limit;
 use crate::values::step_failed::StepFailed;
@@ -524,6 +525,19 @@ impl Entry {
         let error = self.error.clone().map(|error| Error::from(*error).with_explicit_refusal(true));
         error.map_or_else(|| Ok(self.value.clone()), Err)
     }
+
+    /// Returns true for the mark of an operator's retry with force.
+    pub(super) fn is_force(&self) -> bool {
+        self.path.is_empty() && Mark::of(self) == Some(Mark::Skipped)
+    }
+
+    /// Lets the reader of its value drop the members that it does not know.
+    pub(super) fn force(&mut self) {
+        let is_raw = self.kind() == EntryKind::Delivered && self.other == "raw";
+        if let Some(value) = forced(&self.value).filter(|_| !is_raw) {
+            self.value = value;
+        }
+    }
 }
 
 /// The entries of one journal, by their steps.
@@ -631,7 +645,7 @@ impl Entries {
         use EntryKind::{Asked, Attempt, Begun, Call, Decided, Outcome, Wait};
         let aside = Aside::of(entry.aside);
         match (entry.kind(), Mark::of(entry)) {
-            (_, Some(Mark::Skipped)) if entry.path.is_empty() => self.trail.skip_all(),
+            _ if entry.is_force() => self.trail.skip_all(),
             _ if entry.path.is_empty() => {}
             (EntryKind::Mark, None) => self.trail.reopen(path.clone(), aside),
             _ if entry.is_renewed_wait() => self.trail.reopen(path.clone(), aside),

@@ -210,7 +210,10 @@ impl Journal {
     // ---- Entries -------------------------------------------------------------------------------------------------
 
     /// Takes the entries of earlier runs, each with the time at which it was stored. That precedes the first step.
-    pub(crate) fn load(&self, stored: Vec<(Entry, SystemTime)>, news: News, now: SystemTime) {
+    pub(crate) fn load(&self, mut stored: Vec<(Entry, SystemTime)>, news: News, now: SystemTime) {
+        // Force is for what the operator could know of, and not for what is stored later.
+        let forced = stored.iter().rposition(|(entry, _)| entry.is_force()).unwrap_or(0);
+        stored[..forced].iter_mut().for_each(|(entry, _)| entry.force());
         let (mut entries, mut order) = (Entries::default(), Order::default());
         for (entry, time) in stored {
             order.note_stored(&entry, time, &entries);

@@ -10,7 +10,7 @@
 //! 6. **A run that blocks a thread keeps its place while it waits**, so that the places bound the threads. If it is idle, it is
 //!    suspended as soon as another job wants one.
 //! 7. **Only the host knows that a run is [idle](idleness).** Any other run rests for longer, and is due again after its suspension.
-//! 8. **A run that cannot follow its journal is *held*.** It leaves, and is tried again until a rollback or a fix lets it go on.
+//! 8. **A run that cannot follow its journal is *held*.** It leaves, and its job stands still until a rollback or a fix lets it go on.
 
 mod departure;
 mod entries;

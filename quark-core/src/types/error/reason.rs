@@ -13,6 +13,8 @@ pub enum Reason {
     ExpiredWrite,
     /// A task has not begun by the time of its `expires`.
     Expired = 7,
+    /// Code has run to its end, and its result cannot be stored as it is. So its job sends no undos.
+    UnfitResult,
     /// The run of a job has ended because the job only waits. This one is never stored.
     Suspended = 100,
 }
@@ -22,7 +24,7 @@ impl Reason {
     #[must_use]
     pub fn from_number(number: i32) -> Option<Self> {
         use Reason::*;
-        [JobTimeout, TurnTimeout, NoTimeLeft, ExpiredWrite, Expired]
+        [JobTimeout, TurnTimeout, NoTimeLeft, ExpiredWrite, Expired, UnfitResult]
             .into_iter()
             .find(|reason| *reason as i32 == number)
     }

@@ -56,7 +56,7 @@ def result(options: Options, job: JobHandle) -> bytes:
 
 
 def _check_arguments(options: Options, job: JobHandle, info: JobInfo) -> None:
-    """Cancels a job whose arguments a worker has rejected. It would be retried, in case a deploy makes them fit."""
+    """Cancels a job whose arguments a worker has rejected. It would stay held, in case a deploy makes them fit."""
     if info.error and (rejection := job.rejection(None)):
         if info.ended is None:
             job.cancel(None)

@@ -27,6 +27,7 @@ from .._runtime.requests import current
 from .._runtime.signals import is_own_exit
 from .._runtime.tracebacks import traceback_text
 from .._runtime.unwinding import CodeOnThread
+from .._values.messages import UnfitResult
 
 if TYPE_CHECKING:
     import asyncio
@@ -313,6 +314,10 @@ class Runner:
         try:
             return method.reply(result)
         except TypeError as error:
+            if isinstance(error, UnfitResult) and not error.is_annotated:
+                text = "%s; its job is done, and `result()` raises this error"
+                logging.warn_once(f"result of {self.actor_type} {getattr(method, 'name', '')}", text, error)
+                return error.stored
             self.note_failure(job, error, False)
             raise
 

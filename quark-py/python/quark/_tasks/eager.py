@@ -3,7 +3,8 @@
 1. A start, a signal or a cancellation returns when no job is due or running. One job runs at a time.
 2. What a job sends is only stored. The caller who waits for that job also waits for this work.
 3. The delay of a start is skipped, unless a task starts itself, directly or through others. That would never end.
-4. ``result()`` also skips the pauses between attempts, and waits for everything else by the real clock.
+4. ``result()`` also skips the pauses between attempts, raises for a held job, and waits for everything else by the
+   real clock.
 5. A caller who comes while another waits gets a worker of its own, and waits only for its own jobs. It may be a thread
    of the running task. Whoever leaves last runs the rest.
 6. It never moves the clock.
@@ -68,6 +69,8 @@ _SUSPENSION = 1.0
 _SURELY_STORED = 100
 #: A policy may allow any number of attempts.
 _MOST_SKIPPED_PAUSES = 25
+#: What a held job waits for.
+_HELD = "a rollback or a fix"
 
 
 class Host:
@@ -200,7 +203,9 @@ class Runner:
 
             while True:
                 await self._rest([job], silo, is_first)
-                if (pausing := self._pausing(job)) is None:
+                if (held := self._first_waiting(job, lambda info: info.waits_for == _HELD)) is not None:
+                    raise InvalidArgumentError(f"the job {held.id} is held: {held.error}")
+                if (pausing := self._first_waiting(job, lambda info: info.retry_at is not None)) is None:
                     if self._has_ended(job) or time.monotonic() >= end:
                         return
                     await asyncio.sleep(_LOOK)
@@ -335,14 +340,14 @@ class Runner:
         oldest = self._location.jobs().oldest(None, *_quark.actor_of_job(job))
         return info.status == "running" or oldest == info.id
 
-    def _pausing(self, job: str) -> Optional[JobInfo]:
-        """Returns the job, or one of its children, if that waits for its next attempt."""
+    def _first_waiting(self, job: str, matches: Callable[[JobInfo], bool]) -> Optional[JobInfo]:
+        """Returns the job, or one of its descendants, if that has not ended and matches."""
         if (info := self._info(job)) is None or info.ended is not None:
             return None
-        if info.retry_at is not None:
+        if matches(info):
             return info
         children = (step.child for step in step_infos(self._location.jobs().job(job).steps(None)) if not step.ended)
-        return next(filter(None, map(self._pausing, filter(None, children))), None)
+        return next(filter(None, (self._first_waiting(child, matches) for child in children if child)), None)
 
 
 @functools.lru_cache(maxsize=1)

@@ -81,7 +81,7 @@ fn is_suspended(job: &StoredJob) -> bool {
     let row = job.row();
     let would_see_news =
         row.news > row.state.news_read && (job.has_lost_run() || !row.state.watched.is_empty());
-    job.status() == JobStatus::Waiting && !job.has_failure_pause() && !would_see_news
+    job.status() == JobStatus::Waiting && !job.has_failure_pause() && !job.is_held() && !would_see_news
 }
 
 fn at_suspension(mut journal: Journal, job: &StoredJob, now: SystemTime) -> Journal {

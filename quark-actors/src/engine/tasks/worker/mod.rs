@@ -35,6 +35,7 @@ use self::shares::Share;
 use crate::base::haste;
 use crate::engine::controls::KnownOrders;
 use crate::engine::dispatcher::Dispatcher;
+use crate::engine::tasks::task_queues::takes_queue_of;
 use crate::persist::StoreLink;
 use crate::persist::type_context::TypeContext;
 use crate::storage::hints;
@@ -110,12 +111,8 @@ fn warn_of_unnamed_queues(own: &TaskDefinitions) {
 /// Returns true if another silo owns the id of a task, and takes its queue.
 fn is_taken_by_its_owner(caller: &Caller, view: &View, task: &JobRow) -> bool {
     let (name, id) = (&task.id.actor().actor_type, &task.id.actor().actor_id);
-    let takes = |tasks: &TaskDefinitions| match task.start.queue.as_str() {
-        "" => tasks.queue_of(name).is_none_or(|own| tasks.takes(own)),
-        named => tasks.takes(named),
-    };
     let owner = || view.silo(caller.owner(name, id).ok()??.as_str());
-    !caller.owns(name, id).unwrap_or(false) && owner().is_none_or(|owner| takes(&owner.tasks))
+    !caller.owns(name, id).unwrap_or(false) && owner().is_none_or(|owner| takes_queue_of(&owner.tasks, task))
 }
 
 struct Worker {

@@ -20,7 +20,7 @@ pub(super) struct Members {
     places: HashMap<MessageId, Place>,
     next_place: Place,
     expired: BTreeSet<Place>,
-    // The other indexes leave out the jobs that have a verdict.
+    // The other indexes leave out the jobs that have a verdict, or are held before their code has begun.
     arrived: BTreeSet<Place>,
     /// The delayed and the ordered jobs.
     admitted: BTreeSet<Place>,
@@ -120,7 +120,7 @@ impl Members {
             self.expired.insert(place);
         }
         match Phase::of(row) {
-            _ if row.verdict.is_some() => {}
+            _ if row.verdict.is_some() || job.is_held_before_its_code() => {}
             Phase::Arrived => _ = self.arrived.insert(place),
             Phase::Ordered => _ = self.admitted.insert(place),
             Phase::Delayed => {
