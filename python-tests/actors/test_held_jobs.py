@@ -14,7 +14,6 @@ from support import LIMIT, until
 
 DAY = 86_400
 ROUNDS = 6
-#: A job that is held tries again every hour, so that days of that take few runs.
 HOURLY = quark.Retry(attempts=2, pauses=(3600, 3600))
 
 effects = []
@@ -243,7 +242,7 @@ async def test_a_held_job_can_be_cancelled_and_then_sends_its_undos(quark_cluste
 
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["def", "async"])
-async def test_a_hold_within_a_step_stores_no_failure_and_the_timeout_still_ends_the_job(quark_cluster, is_async):
+async def test_a_hold_within_a_step_stores_no_failure_and_stops_the_timeout(quark_cluster, is_async):
     def version(kind):
         def on_thread() -> None:
             quark.step("charge", effect, "charge", 0).returns(kind).blocking()
@@ -255,13 +254,18 @@ async def test_a_hold_within_a_step_stores_no_failure_and_the_timeout_still_ends
 
         async def run(customer: str) -> None:
             await quark.step("outer", on_loop if is_async else on_thread).retry(quark.Retry(attempts=1))
+            await quark.sleep("month", 30 * DAY)
 
         return quark.task(name="held_within", timeout=3 * DAY, retry=HOURLY)(run)
 
     job, _ = await deploy(quark_cluster, version(Receipt), 0.5)
-    _, info = await deploy(quark_cluster, version(PricedReceipt), 2, job)
-    assert info.waits_for == "a rollback or a fix"
-    _, info = await deploy(quark_cluster, version(PricedReceipt), 1, job)
+    for _ in range(2):
+        _, info = await deploy(quark_cluster, version(PricedReceipt), 5, job)
+        assert info.waits_for == "a rollback or a fix"
+    # It was held after one of its three days.
+    _, info = await deploy(quark_cluster, version(Receipt), 1.9, job)
+    assert info.waits_for == "month"
+    _, info = await deploy(quark_cluster, version(Receipt), 0.2, job)
     assert (info.status, effects) == ("cancelled", [("charge", 0)])
 
 
@@ -380,6 +384,7 @@ async def test_a_job_or_an_outer_step_does_not_end_in_its_past(quark_cluster, en
         await quark_cluster.advance(2 * DAY)
         assert (await job.info()).waits_for == "a rollback or a fix"
         edit = None
+        await asyncio.to_thread(job._find().retry, None, False)
         await quark_cluster.advance(DAY / 2)
         info = await job.info()
         assert (info.status, info.error) == ("waiting", None)

@@ -45,6 +45,19 @@ async def eager_order() -> str:
     return paid
 
 
+def test_the_result_of_a_held_job_raises_instead_of_waiting():
+    @quark.task
+    def eager_child() -> int:
+        return 1
+
+    @quark.task
+    async def eager_parent() -> None:
+        await quark.step("child", eager_child).returns(str)
+
+    with pytest.raises(quark.InvalidArgumentError, match="is held: the result of the child 'child' does not fit"):
+        eager_parent.start().result()
+
+
 def test_a_start_has_run_its_job_with_stored_arguments_and_without_the_context_of_the_caller(caplog):
     caplog.set_level("INFO")
 

@@ -6,7 +6,7 @@ import pytest
 
 import quark
 from behaviour import MARKS, SHORT, Declined, Refused, scenario
-from support import LIMIT
+from support import LIMIT, until
 
 pytestmark = MARKS
 
@@ -16,6 +16,15 @@ async def a_message_whose_arguments_are_no_list_is_not_stored(stage):
     letter = ("Probe", "ann", "tag", b"5", None, None, None, None)  # No proxy would write it.
     with pytest.raises(quark.InvalidArgumentError, match="must be a list"):
         await asyncio.to_thread(stage.client._jobs(None).enqueue, None, letter, None, None)
+
+
+@scenario(attempts=1)
+async def a_message_whose_arguments_do_not_fit_is_held_and_holds_up_no_other(stage):
+    letter = ("Probe", "ann", "run", b"[7]", None, None, None, None)
+    await asyncio.to_thread(stage.client._jobs(None).enqueue, None, letter, None, None)
+    await quark.enqueue(stage.client.actor("Probe", "ann").run, "add")
+    await stage.reaches(1)
+    await until("it is logged", lambda: "a message is held" in stage.host.log.read_text())
 
 
 @scenario()

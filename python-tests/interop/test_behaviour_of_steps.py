@@ -203,6 +203,8 @@ async def is_held_until_the_rollback(stage, edited, reason, outcomes):
     job, switch = await deployed_between_two_runs(stage, edited)
     assert reason in (await held(job)).error
     switch.unlink()
+    await stage.stop("a")
+    await stage.start("b")
     await stage.outcomes.are(outcomes)
     assert stage.stored()["count"] == 1
 

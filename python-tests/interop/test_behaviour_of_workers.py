@@ -230,12 +230,14 @@ async def a_refusal_is_not_repeated(stage):
 
 
 @scenario(max_tasks=1)
-async def other_arguments_are_a_failure_that_stays_for_a_retry(stage):
-    job = await start(stage, errand_with_a_number, 7)
-    with pytest.raises(quark.JobFailed, match="errand.*str"):
-        await job.result()
-    await has_logged(stage, "errand", "attempt")
-    assert [listed.id async for listed in stage.client.jobs(errand, status="failed", timeout=LIMIT)] == [job.id]
+async def other_arguments_hold_a_job_that_uses_up_no_attempt_and_leaves_its_line(stage):
+    job = await start(stage, errand_with_a_number.using(id="7"), 7)
+    info = await info_when(job, lambda info: info.waits_for == "a rollback or a fix")
+    assert (info.attempts, info.began) == (0, None) and "str" in info.error
+    await has_logged(stage, "is held", job.id)
+    assert await (await start(stage, errand.using(id="7", if_exists="skip"))).result() == 1
+    await job.cancel()
+    await info_when(job, lambda info: info.status == "cancelled")
 
 
 @scenario(max_tasks=1)

@@ -231,6 +231,7 @@ listed! {
         PausedJob,
         InterruptedTask,
         ExpiredTask,
+        HeldTask,
         /// A child has expired, and its parent has resumed.
         ExpiredChild,
         ScheduledTask,

@@ -2,6 +2,7 @@
 //! their callers check the results.
 
 mod attempts;
+mod holds;
 mod lines;
 mod loops;
 mod options;
@@ -39,7 +40,7 @@ use crate::invoices::insist;
 use crate::plan::{Feature, Situation, millis, one_in, pick, up_to};
 use crate::run::Run;
 
-pub(crate) const TYPES: [&str; 12] = [
+pub(crate) const TYPES: [&str; 13] = [
     "Errand",
     "Approval",
     "Visit",
@@ -50,6 +51,7 @@ pub(crate) const TYPES: [&str; 12] = [
     "Limited",
     "Fragile",
     "Perishable",
+    "Picky",
     "Transfer",
     "Purse",
 ];
@@ -115,6 +117,8 @@ pub(crate) struct Book {
     verdicts: races::Verdicts,
     /// The silos that take only some queues.
     with_queues: Mutex<Vec<SiloId>>,
+    /// The pieces that the code does not fit, each with the silos of its tries.
+    unfit: Mutex<BTreeMap<usize, Vec<SiloId>>>,
 }
 
 /// Notes the end of a run, also if its future is dropped.
@@ -137,6 +141,7 @@ impl Book {
             run,
             verdicts: races::Verdicts::default(),
             with_queues: Mutex::default(),
+            unfit: Mutex::default(),
             succeeded: Mutex::default(),
             pieces,
             slots,
@@ -171,7 +176,7 @@ impl Book {
         let builder = builder.tasks_with(
             options(),
             2,
-            attempts::tasks(self, silo).into_iter().chain([options::task(self, silo), transfers::task()]),
+            attempts::tasks(self, silo).into_iter().chain([options::task(self, silo), holds::task(self, silo), transfers::task()]),
         );
         let builder = __add_type(builder, options(), None, |_| transfers::Purse);
         let builder = routes::with_any_queues(self, silo, builder);
@@ -347,6 +352,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.interrupt("Limited").boxed(),
         starter.interrupt("Fragile").boxed(),
         starter.expire().boxed(),
+        starter.hold().boxed(),
         starter.pause_job().boxed(),
         starter.signal_in_turn().boxed(),
         starter.relay_signals().boxed(),

@@ -96,10 +96,11 @@ static void work_between_actors_takes_effect_once() {
     says(at("ann").try_call(&Account::pay, "bob", 1u << 31), QUARK_INVALID_ARGUMENT, "must fit an integer of 32 bits");
     CHECK(fine(at("eve").try_call(&Account::deposit, std::size_t(0), std::nullopt)) == 7);
 
-    // Arguments that do not fit fail until the message is given up; the refusal of a job's turn ends the job.
+    // Arguments that do not fit hold the message, which sends no on_error; the refusal of a job's turn ends the job.
     const quark::Letter paid = quark::letter<Account>("bob", &Account::deposit, 1, std::nullopt);
-    CHECK(quark::try_enqueue(silo, quark::Letter("Account", "bob", "deposit", R"(["ten"])").on_error(paid)));
     CHECK(quark::try_enqueue(silo, quark::letter<Account>("closed", &Account::earn, 1).on_error(paid)));
     CHECK(quark::try_settle(silo) && balance("bob") == 11);
-    CHECK(network.advance(1h) && quark::try_settle(silo) && balance("bob") == 12);
+    CHECK(quark::try_enqueue(silo, quark::Letter("Account", "bob", "deposit", R"(["ten"])").on_error(paid)));
+    says(quark::try_settle(silo), QUARK_HANDLER_FAILED, "its stored call does not fit");
+    CHECK(network.advance(1h) && balance("bob") == 11);
 }

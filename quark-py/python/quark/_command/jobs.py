@@ -76,7 +76,8 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     stores.add_option(sub)
     job_filters.add_options(sub)
     sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the results of steps too")
-    sub.add_argument("--force", action="store_true", help="also where calls may take effect again; pause any type")
+    force = "also where calls may take effect again; let a held job drop unknown fields; pause any type"
+    sub.add_argument("--force", action="store_true", help=force)
     strict = "let check also fail if the code lacks the task of an unfinished job, or a job with steps is left out"
     sub.add_argument("--strict", action="store_true", help=strict)
     sub.add_argument("--without-signals", action="store_true", help="run-again sends no signal of the old job again")

@@ -62,7 +62,9 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--all", action="store_true", help=f"list more than {MOST} of each sender; drop waiting messages too")
     sub.add_argument("--json", action="store_true", help="list lines of JSON, with the arguments")
     sub.add_argument(
-        "--force", action="store_true", help="retry jobs that are older than their keys; their calls may take effect again"
+        "--force",
+        action="store_true",
+        help="retry jobs that are older than their keys, whose calls may take effect again; let held messages drop unknown fields",
     )
     add_cluster(sub)
 

@@ -315,8 +315,8 @@ class Runner:
             return method.reply(result)
         except TypeError as error:
             if isinstance(error, UnfitResult) and not error.is_annotated:
-                text = "%s; its job is done, and `result()` raises this error"
-                logging.warn_once(f"result of {self.actor_type} {getattr(method, 'name', '')}", text, error)
+                text = "%s; its job is done, but result() raises this error"
+                logging.warn_once(f"result of {self.actor_type} {method.function.__name__}", text, error)
                 return error.stored
             self.note_failure(job, error, False)
             raise

@@ -26,6 +26,7 @@ from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._runtime.requests import current
 from .._runtime.types import Seconds
+from .._values import shapes
 from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
 from . import progress
@@ -134,7 +135,7 @@ class JobInfo(_JobFields):
         encoding, data = self._arguments
         if not data or encoding == "raw":
             return Arguments((data,) if data else (), {})
-        given = CODECS[encoding or "json"].plain(data)
+        given = CODECS[encoding or "json"].plain(shapes.data_of(data))
         return Arguments(tuple(given), {}) if isinstance(given, list) else Arguments(tuple(given.pop("", ())), given)
 
     def __getstate__(self) -> None:
@@ -182,10 +183,10 @@ def _with_arguments(answer: Any) -> JobInfo:
 
 
 def step_infos(rows: Any) -> list[StepInfo]:
-    return [
-        StepInfo._make([*row[:2], *_times(row[2:5]), *row[5:8], CODECS[row[9]].plain(row[8]) if row[8] else None])
-        for row in rows
-    ]
+    def shown(result: bytes, encoding: str) -> Any:
+        return CODECS[encoding].plain(shapes.data_of(result)) if result else None
+
+    return [StepInfo._make([*row[:2], *_times(row[2:5]), *row[5:8], shown(row[8], row[9])]) for row in rows]
 
 
 def asked(

@@ -28,16 +28,15 @@ from .._runtime import blocked_loop, requests
 from .._runtime.annotations import written_annotations
 from .._runtime.around import Run, Surroundings
 from .._runtime.errors import CallCancelledError, InvalidArgumentError, ReentrantError
-from .._runtime.logging import warn_once
 from .._runtime.owner import running, running_step
 from .._runtime.process import is_async
 from .._runtime.signals import is_own_exit
 from .._runtime.unwinding import CodeOnThread
-from .._values import secrets
+from .._values import secrets, shapes
 from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
-from .._values.messages import name_of, problem, shortened
+from .._values.messages import UnfitResult, name_of, problem, shortened
 from .step_levels import Level
 from .step_options import Undo
 
@@ -58,6 +57,10 @@ class Misfit(TypeError):
     """A result that is stored already does not fit its type, so the job must be held."""
 
 
+class NewMisfit(Misfit):
+    """The same for a result that this run has stored. The job fails, and sends no compensations."""
+
+
 class Withdrawn(Exception):
     """While the attempt waited for a thread, its job has left or was cancelled."""
 
@@ -69,35 +72,23 @@ class Results:
         self.annotation: Any = annotation
         codec = CODECS["json" if kind.encoding == "raw" else kind.encoding]
         try:
-            self._converter = Converter(annotation, codec, Role.STATE, kind, f"{kind.type_name}: the result of a step")
+            self._converter = Converter(annotation, codec, Role.STEP, kind, f"{kind.type_name}: the result of a step")
             self._converter.check_types()
         except Exception as error:
             raise TypeError(f"the result {name_of(annotation)} of a step cannot be stored: {problem(error)}") from error
 
-    def write(self, name: str, result: Any) -> bytes:
-        try:
-            data = self._converter.write(result)
-            stored = self._converter.read(data)
-        except Exception as error:
-            shown = "" if self._converter.has_secrets else f" {shortened(result)}"
-            raise Unstorable(f"the result{shown} cannot be stored: {problem(error)}") from error
-        if self.annotation is not Any:
-            return data
-        with contextlib.suppress(Exception):  # Not all values can be compared.
-            if stored != result:
-                text = (
-                    "the result of the step %r, a %s, comes back as plain data; "
-                    "annotate its function, or name the type with .returns(…)"
-                )
-                warn_once(f"{type(result)} {re.sub('[0-9]', '', name)}", text, name, type(result).__name__)
-        return data
+    def write(self, result: Any) -> bytes:
+        """Raises ``UnfitResult``."""
+        return self._converter.result(result)
 
     def secret_places(self, name: str) -> list[str]:
         return self._converter.secret_places(secrets.step(name)) if self._converter.has_secrets else []
 
     def read(self, name: str, data: bytes) -> Any:
         try:
-            return self._converter.read(data) if data else None
+            if not data or self.annotation is type(None) and "unfit" in (shapes.split(data)[0] or ()):
+                return None
+            return self._converter.read(data)
         except Exception as error:
             text = f"the stored result of the step {name!r} is no {name_of(self.annotation)}: {problem(error)}"
             raise Misfit(f"{text}; let the type take it") from error
@@ -148,6 +139,8 @@ class Work:
     child: Optional[Letter] = None
     #: The timeout of such a call.
     seconds: Optional[float] = None
+    #: Why the result of its last attempt is not stored as it was.
+    unfit: Optional[str] = None
 
     def __init__(
         self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any]
@@ -237,14 +230,22 @@ class Work:
     def encoded(self, step: _quark.OpenStep, result: Any, results: Results) -> bytes:
         """Returns the result to store, and gives the step its undo."""
         name = step.name
-        data = results.write(name, result)
+        try:
+            data, self.unfit = results.write(result), None
+        except UnfitResult as error:
+            if self.kind == "turn":  # Its effects are rolled back.
+                raise Unstorable(str(error)) from error
+            data, self.unfit = error.stored, f"the step {name!r} has run, but {error}"
         if places := results.secret_places(name):
             self._level.steps.declare_secrets(places)
         if self.undo is not None:
             try:
-                self.undo.give(step, results.read(name, data))
+                self.undo.give(step, result if self.unfit else results.read(name, data))
             except Exception as error:
-                raise Unstorable(f"the undo cannot be stored: {problem(error)}") from error
+                text = f"the undo cannot be stored: {problem(error)}"
+                if self.unfit is None:
+                    raise Unstorable(text) from error
+                self.unfit += f"; also, {text}"
         return data
 
     def _awaited(self, level: Level, step: _quark.OpenStep, result: Any, timeout: Optional[float]) -> Any:

@@ -37,7 +37,8 @@ from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.tracebacks import traceback_text
 from .._runtime.types import Seconds
-from .._values.messages import shortened
+from .._values.converter import Role
+from .._values.messages import UnfitResult, shortened
 from .step_levels import (
     CurrentStep,
     Level,
@@ -49,7 +50,7 @@ from .step_levels import (
     running_task,
 )
 from .step_options import Limit, Undo
-from .step_work import CallWork, Misfit, Unstorable, Withdrawn, Work, end_of, results_of, returned_by, work_of
+from .step_work import CallWork, Misfit, NewMisfit, Unstorable, Withdrawn, Work, end_of, results_of, returned_by, work_of
 
 if TYPE_CHECKING:
     import asyncio
@@ -107,10 +108,14 @@ def _cancellation(error: CallCancelledError) -> BaseException:
     return asyncio.CancelledError(error.message)
 
 
-async def hold(level: Level, reason: str) -> NoReturn:
+def _halt(level: Level, bridge: Optional[_quark.Bridge], reason: str, ends_job: bool) -> Any:
+    return (level.steps.fail_for_result if ends_job else level.steps.hold)(bridge, requests.encodable(reason))
+
+
+async def hold(level: Level, reason: str, ends_job: bool = False) -> NoReturn:
     """Holds the job, whose code does not fit what is stored. Its run ends as at a suspension."""
     try:
-        await level.steps.hold(_asynchronous()[1](), requests.encodable(reason))[0]
+        await _halt(level, _asynchronous()[1](), reason, ends_job)[0]
     except CallCancelledError as error:
         raise _cancellation(error) from None
     raise AssertionError("a hold ends with the run")
@@ -185,11 +190,11 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                 step.end()
             return self._result(given)
         except Misfit as misfit:
-            reason = requests.encodable(str(misfit))
+            reason, ends_job = str(misfit), isinstance(misfit, NewMisfit)
         except CallCancelledError as error:
             raise _cancellation(error) from None
         try:
-            self._level.steps.hold(None, reason)
+            _halt(self._level, None, reason, ends_job)
         except CallCancelledError as error:
             raise _cancellation(error) from None
         raise AssertionError("a hold ends with the run")
@@ -229,10 +234,10 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                 last_in_branch.set((id(self._level), self._plan.name))
             return self._result(given)
         except Misfit as misfit:
-            reason = str(misfit)
+            reason, ends_job = str(misfit), isinstance(misfit, NewMisfit)
         except CallCancelledError as error:
             raise _cancellation(error) from None
-        await hold(self._level, reason)
+        await hold(self._level, reason, ends_job)
 
     def _enter_race(self, task: "asyncio.Task[Any]") -> None:
         plan, races = self._plan, self._level.enter_race(task, _new_races)
@@ -409,6 +414,8 @@ class Step(_Entry[_Result]):
         return self._work.arguments()
 
     def _result(self, data: bytes) -> _Result:
+        if self._work.unfit is not None:
+            raise NewMisfit(self._work.unfit)
         result: _Result = self._work.returned(super()._result(data))
         return result
 
@@ -584,16 +591,15 @@ class Wait(_Entry[_Result]):
                 f"the condition of {self._plan.name!r} returns an awaitable, but must be a plain function of self.state"
             )
         try:
-            return self._results.write(self._plan.name, value) if value else False
-        except Unstorable as error:
+            return self._results.write(value) if value else False
+        except UnfitResult as error:
             return requests.describe(TypeError(str(error))), None, False, "never", None
 
     def _converted(self, signal: bytes) -> _Report:
         try:
-            value = checked(
-                f"the signal {self._plan.signal or self._plan.name!r}", result_converter(self._annotation, "json")
-            )(signal)
-            return self._results.write(self._plan.name, value)
+            converter = result_converter(self._annotation, "json", Role.STEP)
+            value = checked(f"the signal {self._plan.signal or self._plan.name!r}", converter)(signal)
+            return self._results.write(value)
         except Exception as error:
             return requests.describe(TypeError(str(error))), None, False, "never", None
 
