@@ -1,4 +1,4 @@
-"""A held job or message stands still, and each worker tries it once. A result that does not fit never repeats its code."""
+"""A held job or message stands still, and each worker tries it once. An unfit result never repeats its code."""
 
 import asyncio
 import dataclasses
@@ -37,7 +37,7 @@ class NewOrder:
 
 
 @quark.task
-def give_back(receipt: Any = None) -> None:
+def still_refund(receipt: Any = None) -> None:
     effects.append("refund")
 
 
@@ -46,7 +46,7 @@ def workflow(kind: type, release: str = "") -> Any:
 
     async def run() -> None:
         effects.append(release)
-        await quark.step("charge", int).returns(kind).undo(give_back)
+        await quark.step("charge", int).returns(kind).undo(still_refund)
         await quark.until("delivered")
 
     return quark.task(name="still_workflow", timeout=DAY)(run)
@@ -77,7 +77,7 @@ async def retry_problems(cluster: Cluster, force: bool = False) -> None:
 
 async def test_a_held_job_is_replayed_only_for_a_new_worker_a_signal_or_a_retry(quark_cluster):
     job = await waiting_workflow(quark_cluster)
-    async with quark_cluster.silo("a", tasks=[workflow(str, "a"), give_back]):
+    async with quark_cluster.silo("a", tasks=[workflow(str, "a"), still_refund]):
         await job.signal("other")
         await quark_cluster.advance(days=3)
         assert ((await job.info()).waits_for, effects) == (HELD, ["a"])
@@ -218,8 +218,8 @@ def charging(annotation: Any, is_async: bool) -> Any:
         return "receipt"
 
     def steps() -> Iterator[Any]:
-        yield quark.step("reserve", int).undo(give_back)
-        yield quark.step("charge", charge).returns(annotation).undo(give_back, quark.RESULT)
+        yield quark.step("reserve", int).undo(still_refund)
+        yield quark.step("charge", charge).returns(annotation).undo(still_refund, quark.RESULT)
 
     async def on_loop() -> Any:
         return [await step for step in steps()]
@@ -231,12 +231,14 @@ def charging(annotation: Any, is_async: bool) -> Any:
 
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["def", "async"])
-async def test_an_unfit_result_of_a_step_fails_its_job_without_undos_until_a_retry_after_the_fix(quark_cluster, is_async):
-    async with quark_cluster.silo("a", tasks=[task := charging(int, is_async), give_back]):
+async def test_an_unfit_result_of_a_step_fails_its_job_without_undos_until_a_retry_after_the_fix(
+    quark_cluster, is_async
+):
+    async with quark_cluster.silo("a", tasks=[task := charging(int, is_async), still_refund]):
         job = await task.astart()
         with pytest.raises(quark.JobFailed, match="the step 'charge' has run, but the result 'receipt' cannot be"):
             await job.result(LIMIT)
-    async with quark_cluster.silo("b", tasks=[charging(str, is_async), give_back]):
+    async with quark_cluster.silo("b", tasks=[charging(str, is_async), still_refund]):
         await retry_problems(quark_cluster)
         assert (await job.result(LIMIT), effects) == ([0, "receipt"], ["charge"])
 
@@ -245,10 +247,10 @@ async def test_a_result_that_contradicts_its_annotation_fails_the_job_at_once_an
     @quark.task
     async def still_share() -> Optional[int]:
         effects.append("run")
-        await quark.step("reserve", int).undo(give_back)
+        await quark.step("reserve", int).undo(still_refund)
         return 10 / 4  # type: ignore[return-value]
 
-    async with quark_cluster.silo("a", tasks=[still_share, give_back]):
+    async with quark_cluster.silo("a", tasks=[still_share, still_refund]):
         job = await still_share.astart()
         await quark_cluster.advance(days=1)
         assert (await job.status(), effects) == ("failed", ["run"])

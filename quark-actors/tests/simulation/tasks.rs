@@ -176,7 +176,11 @@ impl Book {
         let builder = builder.tasks_with(
             options(),
             2,
-            attempts::tasks(self, silo).into_iter().chain([options::task(self, silo), holds::task(self, silo), transfers::task()]),
+            attempts::tasks(self, silo).into_iter().chain([
+                options::task(self, silo),
+                holds::task(self, silo),
+                transfers::task(),
+            ]),
         );
         let builder = __add_type(builder, options(), None, |_| transfers::Purse);
         let builder = routes::with_any_queues(self, silo, builder);

@@ -78,7 +78,11 @@ impl Starter<'_> {
         loop {
             // A try that has begun before the fix holds it again.
             if let Ok(result) = tokio::time::timeout(millis(2_000), job.result::<usize>(None)).await {
-                return if result == Ok(piece) { Ok(()) } else { Err(format!("{piece} has ended with {result:?}")) };
+                return if result == Ok(piece) {
+                    Ok(())
+                } else {
+                    Err(format!("{piece} has ended with {result:?}"))
+                };
             }
             if job.info().await.is_ok_and(|info| info.waits_for.as_deref() == Some(HELD)) {
                 // It may have ended meanwhile.

@@ -50,7 +50,18 @@ from .step_levels import (
     running_task,
 )
 from .step_options import Limit, Undo
-from .step_work import CallWork, Misfit, NewMisfit, Unstorable, Withdrawn, Work, end_of, results_of, returned_by, work_of
+from .step_work import (
+    CallWork,
+    Misfit,
+    NewMisfit,
+    Unstorable,
+    Withdrawn,
+    Work,
+    end_of,
+    results_of,
+    returned_by,
+    work_of,
+)
 
 if TYPE_CHECKING:
     import asyncio
