@@ -17,8 +17,7 @@ import pydantic
 import pytest
 
 import quark
-from quark import blocking
-from support import LIMIT
+from support import LIMIT, eventually
 
 
 class Colour(enum.Enum):
@@ -88,7 +87,6 @@ def application(number, annotation, seen):
     """Returns a workflow that passes its argument along each path, and the other tasks and the actor that it needs."""
 
     def typed(function):
-        function.__name__ = function.__qualname__ = f"{function.__name__}_{number}"
         function.__annotations__ = {"value": annotation, "return": annotation}
         return function
 
@@ -100,8 +98,11 @@ def application(number, annotation, seen):
     async def kept(self):
         return self.state[0]
 
+    async def is_filled(self):
+        return bool(self.state)
+
     kept.__annotations__ = {"return": annotation}
-    members = {"keep": typed(keep), "kept": kept, "__module__": __name__}
+    members = {"keep": typed(keep), "kept": kept, "is_filled": is_filled, "__module__": __name__}
     shelf = types.new_class(f"Shelf{number}", (quark.Actor[list[annotation]],), {}, lambda space: space.update(members))
 
     @typed
@@ -110,7 +111,7 @@ def application(number, annotation, seen):
 
     child = quark.task(name=f"child_{number}")(echo)
 
-    @quark.task
+    @quark.task(name=f"travel_{number}")
     @typed
     async def travel(value):
         seen["argument"] = value
@@ -126,7 +127,7 @@ def application(number, annotation, seen):
 
 
 @pytest.mark.parametrize("store", ["memory", "sqlite", "redis", "postgres"])
-def test_a_generated_value_arrives_the_same_on_every_path(store, request, tmp_path, cluster_name):
+async def test_a_generated_value_arrives_the_same_on_every_path(store, request, tmp_path, cluster_name):
     local = {"memory": f"memory://{cluster_name}", "sqlite": f"sqlite:{tmp_path}/quark.db"}
     url = local.get(store) or request.getfixturevalue(f"{store}_url")
     cases = []
@@ -137,21 +138,22 @@ def test_a_generated_value_arrives_the_same_on_every_path(store, request, tmp_pa
         cases.append((value, annotation, seen, *application(number, annotation, seen)))
     tasks, actors = [task for case in cases for task in case[3:5]], [case[5] for case in cases]
     started = []
-    with blocking.Silo(
+    async with quark.Silo(
         membership=f"memory://{cluster_name}", storage=url, cluster=cluster_name, tasks=tasks, actors=actors
     ) as silo:
         for value, annotation, seen, travel, _, shelf in cases:
             try:
-                job = travel.start(value)
+                job = await travel.astart(value)
             except TypeError as error:
                 assert f"{travel.name}: value=" in str(error)
                 continue
-            job.signal("signal", value)
-            silo.enqueue(silo.actor(shelf, "sent").keep, value)
+            await job.signal("signal", value)
+            await quark.enqueue(silo.actor(shelf, "sent").keep, value)
             started.append((value, annotation, seen, job, silo.actor(shelf, "sent")))
         for value, annotation, seen, job, receiver in started:
-            seen["result"] = job.result(LIMIT)
-            seen["message"] = receiver.kept()
+            seen["result"] = await job.result(LIMIT)
+            await eventually(receiver.is_filled)
+            seen["message"] = await receiver.kept()
             assert len(seen) == 9
             assert {path: repr(got) for path, got in seen.items()} == dict.fromkeys(seen, repr(value)), annotation
     assert len(started) >= 35
