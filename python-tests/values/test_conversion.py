@@ -442,6 +442,7 @@ def test_a_value_comes_back_the_same_without_an_annotation(value, encoding):
         (dict, {1: "a", "1": "b"}),
         (dict, {(1, 2): Decimal("9.90"), None: 1, True: 2}),
         (Dict[Union[int, str], int], {1: 1, "a": 2}),
+        (Dict[Optional[Path], int], {Path("a"): 1}),
         (Dict[dt.datetime, Any], {BERLIN: (1,)}),
         (Dict[str, int], Counter("a")),
         (Dict[str, List[int]], defaultdict(list, a=[1])),

@@ -294,7 +294,8 @@ class Entries(Container):
     @cached_property
     def _object(self) -> Callable[[bytes], Dict[Any, Any]]:
         key = unwrapped(self._key)
-        stored: Any = (key.stored if isinstance(key, Converted) else self._key).annotation
+        form = key.stored if isinstance(key, Converted) else self._key
+        stored: Any = form.annotation if form.native else Any
         kinds: Any = Dict
         return self.codec.decoder_if_any(kinds[stored, msgspec.Raw]) or self.codec.raw_map
 
