@@ -390,3 +390,8 @@ async def is_refunded() -> None:
 def waits_for_file(name: str) -> None:
     while not os.path.exists(name):
         time.sleep(0.05)
+
+
+@quark.task(retry=ONCE)
+def repeats(value):
+    return value * 2

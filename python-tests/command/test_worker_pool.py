@@ -2,6 +2,7 @@
 
 import os
 import signal
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
@@ -42,6 +43,11 @@ def test_the_progress_and_the_traceback_of_a_task_leave_its_process():
             job.result(LIMIT)
     assert job.info().progress == 2
     assert "in page_after" in printed("jobs", "show", job.id, "--storage", os.environ["QUARK_STORAGE"])
+
+
+def test_arguments_and_results_keep_their_types_between_the_processes():
+    with worker(*POOL, "--max-tasks", "1"):
+        assert chores.repeats.start((Decimal("9.90"),)).result(LIMIT) == (Decimal("9.90"),) * 2
 
 
 def test_a_plain_task_costs_its_process_one_message():

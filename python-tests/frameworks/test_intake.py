@@ -5,6 +5,7 @@ import gc
 import subprocess
 import sys
 import time
+from decimal import Decimal
 from typing import Any, List
 
 import psycopg
@@ -56,6 +57,12 @@ async def test_a_message_or_job_exists_if_and_only_if_its_transaction_commits(da
         assert await silo.actor(Inbox, "ann").values() == ["100% \0 '{}' ü", "job"]
         with pytest.raises(quark.InvalidArgumentError, match="was never committed"):
             await silo.job(never).status()
+
+
+async def test_the_arguments_of_a_message_keep_their_types(database, driver):
+    await driver.send("enqueue", database.ref(Inbox, "ann").put, (Decimal("9.90"), 3))
+    async with database.silo(Inbox) as silo:
+        await eventually(silo.actor(Inbox, "ann").values, [(Decimal("9.90"), 3)])
 
 
 @one_driver

@@ -12,6 +12,7 @@ import traceback
 import pytest
 
 import quark
+from quark._values.shapes import data_of
 from support import LIMIT, until
 from time_limits import OutOfTime, is_out_of_time
 
@@ -175,7 +176,7 @@ class Stage:
 
     def stored(self, who="ann"):
         record = self.store.load("Probe", who)
-        return record and json.loads(record[-1])
+        return record and json.loads(data_of(record[-1]))
 
     async def until_stored(self, least, who="ann"):
         await until(f"the count of {who} is {least}", lambda: (self.stored(who) or {"count": 0})["count"] >= least)

@@ -1,11 +1,13 @@
 """The table of behaviour, in every language: signals, and tasks that are started by their names."""
 
 import asyncio
+import json
 
 import pytest
 
 import quark
 from behaviour import MARKS, scenario
+from quark._values.shapes import BLANK, data_of
 from support import LIMIT, until
 
 pytestmark = MARKS
@@ -51,6 +53,17 @@ async def a_job_gets_a_signal_before_or_during_its_wait_and_none_after_its_timeo
         await asyncio.sleep(0.01)
     await job.signal("late", 6)
     await stage.outcomes.are("1 5 6 none")
+
+
+@scenario()
+async def a_state_arguments_and_a_signal_are_read_beside_their_shapes(stage):
+    assert stage.store.save("Probe", "ann", None, "json", 1, "other", BLANK + b'{"count":7,"token":7}')
+    shaped = await stage.client.call("Probe", "ann", "run", BLANK + b'["add"]', encoding="json")
+    plain = await stage.client.call("Probe", "ann", "run", b'["add"]')
+    assert (json.loads(data_of(shaped))[:2], json.loads(plain)[:2]) == ([8, 7], [9, 7])
+    job = await quark.start(stage.client.actor("Probe", "ann").work, f"@signal=go=60000 {stage.outcomes}")
+    await asyncio.to_thread(job._find().signal, None, ("go", BLANK + b"5", None))
+    await stage.outcomes.are("5")
 
 
 @scenario()

@@ -10,6 +10,7 @@ from base64 import b64decode, b64encode
 
 import pytest
 import quark
+from quark._values.shapes import data_of
 from support import BUILT, LIMIT, ROOT, compiled
 from time_limits import OutOfTime
 
@@ -154,6 +155,6 @@ async def test_generated_values_and_unknown_fields_pass_through_every_language(s
                 data = b64encode(b64decode(before["data"]) + b"\xff").decode()
                 assert got == {**before, "floats": [*before["floats"], 0.1], "data": data}, language
         await silos.stop(language)
-        stored = json.loads(store.load("Locker", "0")[-1])
+        stored = json.loads(data_of(store.load("Locker", "0")[-1]))
         assert (stored["wei"], stored['a"}']) == (unknown["wei"], unknown['a"}']), language
         assert stored["data"] == held["0"]["data"], language

@@ -142,6 +142,7 @@ fn first(level: &Level, name: &str, plans: Plans) -> Result<(usize, Bytes)> {
         let race = race(inner.clone(), begin_all(&inner, plans)?);
         let report = match level.block_on(async { Ok(race.await) })? {
             Some((place, Ok(value))) => {
+                let value = level.nested(value);
                 let comma: &[u8] = if value.is_empty() { b"" } else { b"," };
                 Report::Value([names[place].as_bytes(), comma, &value, b"]"].concat().into())
             }

@@ -200,6 +200,11 @@ impl Level {
         quark_bytes_t(self.job.host().given(value))
     }
 
+    /// Returns the result of a step as a part of another result, within which no shape can stand.
+    pub(super) fn nested(&self, value: Bytes) -> Bytes {
+        if self.job.host().is_raw { value } else { shaped::into_data(value) }
+    }
+
     fn take(&self, step: Option<Box<quark_step_t>>) -> Result<Bytes> {
         let (step, mut report) = (self.begin(step)?, nothing());
         loop {
