@@ -134,9 +134,9 @@ async def test_a_child_gets_and_returns_the_value(silo):
     assert received == [PRICE]
 
 
-async def test_a_compensation_gets_the_value(quark_cluster, silo):
+async def test_a_compensation_gets_the_value(silo):
     await failed(await booking.astart(PRICE))
-    await quark_cluster.settle()
+    await until("the compensation runs", lambda: received)
     assert received == [PRICE]
 
 
@@ -171,7 +171,7 @@ async def test_a_job_that_is_run_again_has_the_arguments_and_signals_of_the_firs
     await jobs[1].signal("approved", PRICE)
     await asyncio.gather(*(job.result(LIMIT) for job in jobs), return_exceptions=True)
     broken.clear()
-    assert (await asyncio.to_thread(Admin(storage, CLUSTER).jobs(status="failed").run_again)).done == 2
+    assert (await asyncio.to_thread(Admin(storage, CLUSTER).jobs(status="failed").run_again, force=True)).done == 2
     await quark_cluster.advance(60)
     for task, job in zip((note, approval), jobs):
         assert await task.ajob((await job.info()).run_again_as).result(LIMIT) == PRICE
@@ -188,7 +188,8 @@ async def test_a_reminder_and_the_handler_of_a_refused_message_get_the_value(qua
 async def test_a_dead_letter_is_listed_as_json_and_retried_with_its_types(quark_cluster, silo, storage):
     broken.add("drawer")
     await quark.enqueue(silo.actor(Till, "ann").put, PRICE)
-    await quark_cluster.settle()
+    with pytest.raises(quark.HandlerFailedError, match="set aside"):
+        await quark_cluster.settle()
     assert json.loads(json.loads(await command(storage, "messages", "list", "--aside", "--json"))["arguments"]) == [
         AS_JSON
     ]
@@ -201,9 +202,9 @@ async def test_a_dead_letter_is_listed_as_json_and_retried_with_its_types(quark_
 
 async def test_an_actor_that_moves_keeps_the_types_in_its_state(quark_cluster, storage):
     async with silo_on(quark_cluster, storage, "b") as stays:
-        async with silo_on(quark_cluster, storage) as leaves:
+        async with silo_on(quark_cluster, storage):
             await until("both silos are members", lambda: len(stays.silos()) == 2)
-            moving = next(id for id in map(str, range(100)) if stays.owner("Till", id) == leaves.id)
+            moving = next(id for id in map(str, range(100)) if stays.owner("Till", id) == "a")
             await stays.actor(Till, moving).put(PRICE)
         assert await stays.actor(Till, moving).get() == (PRICE, PRICE)
 
