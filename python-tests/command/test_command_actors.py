@@ -59,7 +59,7 @@ def url() -> Iterator[str]:
         (['"apple"', "3"], '["apple", 3]'),
         (["apple", "3"], '["apple", 3]'),
         (["true", "null", '"3"', "-1.50", '{"a": [1]}'], '[true, null, "3", -1.50, {"a": [1]}]'),
-        (["True", "NaN", "", "-", "@file", 'a "b"', "été"], '["True", "NaN", "", "-", "@file", "a \\"b\\"", "été"]'),
+        (["", "-", "@", 'a "b"', "été"], '["", "-", "@", "a \\"b\\"", "été"]'),
         (["apple", "quantity=3"], '{"": ["apple"], "quantity": 3}'),
         (["item=a=b", "quantity="], '{"": [], "item": "a=b", "quantity": ""}'),
         (['"a=b"', "1=2"], '["a=b", "1=2"]'),

@@ -142,14 +142,15 @@ def test_a_call_does_not_pass_the_false_of_python_as_a_true_string(folder):
             "    return [reason, for_real]\n"
         )
     with worker():
-        for words in (["for_real=False"], ["{}", "why", "None"]):
-            assert "is not JSON; write true, false or null" in wrong("call", "purge", *words, code=2)
+        for words in (["for_real=False"], ["for_real=True"], ["{}", "why", "None"]):
+            assert "write true, false or null" in wrong("call", "purge", *words, code=2)
         assert (
             printed("call", "purge", "{}", "False", "false")
             == printed("call", "purge", "reason=False")
             == '["False",false]\n'
         )
-        assert "True is not JSON, so it is passed as a string" in run("call", "purge", "for_real=True").stderr
+        (folder / "yes.json").write_text("true\n")
+        assert printed("call", "purge", "{}", "[1,]", "@yes.json") == '["[1,]",true]\n'
 
 
 def test_spaces_around_an_id_a_type_or_a_filter_are_dropped_or_named():

@@ -1,26 +1,35 @@
-"""Turns the words of a command line into JSON. What is no JSON is a string."""
+"""Turns the words of a command line into JSON. Text is a string, and what looks like broken JSON is refused."""
 
 import json
 import re
 from typing import Callable, Union
 
+from .._values.messages import shortened
 from . import output
 from .options import Options
 
-#: A word that is no JSON, but was probably meant to be.
-_MISSPELT = re.compile(r"\W*(true|false|null|none|nil)\W*$|\s*[\[{\"'“”„‘’«»]", re.IGNORECASE)
-#: As strings, these would count as true.
-_FALSE_IN_PYTHON = ("False", "FALSE", "None")
-_ADVICE = """write true, false or null, and a string in straight double quotes, as in '"False"'"""
-#: A parameter of a signature that takes only strings, in Python, Rust or C++.
-_STRING = re.compile(r"(\*{0,2}\w+: )?(str|String|(std::)?string)( = (?!None$).*)?")
+#: What surrounds JSON that was pasted: Markdown's fences, comments, and characters that are not seen.
+_SURROUNDINGS = re.compile(
+    r"(```|~~~)([\w-]*[ \t]*\r?\n|json5?c?\b)?|`|/\*.*?\*/|<!--.*?-->|(?<![^\s,\]}])(//|#)[^\n]*"
+    r"|[\ufeff\u200b-\u200f\u2060]",
+    re.DOTALL,
+)
+_QUOTES = "\"'“”„‘’‚«»"
+_CONSTANT = re.compile(r"\W*((?i:true|false|null|nil)|None|NONE|NaN|Infinity|undefined)\W*")
+#: Text in brackets or quotes, and the beginning of a list, an object or a string that was cut off.
+_STRUCTURE = re.compile(
+    rf"[\[{{].*[\]}}]|[{_QUOTES}].*[{_QUOTES}]|\"[^\"]*"
+    rf"|[\[{{]\s*(([\[{{{_QUOTES}]|-?[\d.]+\s*(,|$)|true\b|false\b|null\b).*)?|\{{\s*\w+\s*:.*",
+    re.DOTALL,
+)
+#: A parameter of a signature that takes only strings, in Python, Rust or C++. Its groups tell whether it takes null.
+_STRING = re.compile(r"(?:\*{0,2}\w+: )?(?:str|String|(?:std::)?string)( \| None)?(?:( = None)| = .*)?")
+_OPTIONAL_STRING = re.compile(r"(Optional\[|Option<|(std::)?optional<)(str|String|(std::)?string)[\]>]")
 
 
 def value(options: Options, word: str) -> str:
     """Returns the JSON of a value for which no type is known."""
-    if _is_misspelt(word):
-        raise options.refused(output.printable(f"the value {word} is not JSON; {_ADVICE}"))
-    return _as_json(word)
+    return _encoded(options, "the value", word, lambda text: False)
 
 
 def payload(options: Options, signature: Callable[[], str] = str) -> bytes:
@@ -31,11 +40,8 @@ def payload(options: Options, signature: Callable[[], str] = str) -> bytes:
     names: dict[str, str] = {}
 
     def argument(place: Union[int, str], word: str) -> str:
-        if _is_misspelt(word) and not _takes_string(signature(), place):
-            if word in _FALSE_IN_PYTHON:
-                return value(options, word)
-            output.warn(output.printable(f"{word} is not JSON, so it is passed as a string"))
-        return _as_json(word)
+        name = f"the argument {place if isinstance(place, str) else place + 1}"
+        return _encoded(options, name, word, lambda text: _takes_as_string(signature(), place, text))
 
     for word in options.payload:
         name, equals, given = word.partition("=")
@@ -55,28 +61,63 @@ def payload(options: Options, signature: Callable[[], str] = str) -> bytes:
         raise options.refused("arguments must be UTF-8") from None
 
 
-def _as_json(word: str) -> str:
-    """Returns JSON unchanged, because parsing could round its numbers, and any other word as a JSON string."""
+def _encoded(options: Options, name: str, word: str, takes_as_string: Callable[[str], bool]) -> str:
+    """Returns JSON unchanged, because parsing could round its numbers, and text as a JSON string."""
+    is_file = word.startswith("@") and word != "@"
+    text = _content(options, name, word) if is_file else word
+    flaw = _flaw(text)
+    if not flaw:
+        return text.strip() if is_file else text
+    if (is_file or _looks_like_json(text)) and not takes_as_string(text):
+        advice = """write true, false or null, and a string in straight double quotes, as in '"False"'"""
+        raise options.refused(output.printable(f"{name}, {shortened(word)}, is not JSON ({flaw}); {advice}"))
+    return json.dumps(text, ensure_ascii=False)
+
+
+def _content(options: Options, name: str, word: str) -> str:
     try:
-        json.loads(word, parse_constant=int)  # Python accepts NaN and Infinity as JSON; `int` rejects them.
-        return word
+        with open(word[1:], "rb") as file:
+            data = file.read()
+        return data.decode(json.detect_encoding(data))
+    except OSError as error:
+        problem = f"""{error.strerror}; write a string that begins with @ in double quotes, as in '"@ann"'"""
+    except UnicodeDecodeError:
+        problem = "it is no text; save it as UTF-8"
+    raise options.refused(output.printable(f"{name}, {shortened(word)}, names a file that cannot be read: {problem}"))
+
+
+def _flaw(text: str) -> str:
+    """Returns why a text is no JSON, or nothing."""
+    try:
+        json.loads(text, parse_constant=int)  # Python accepts NaN and Infinity as JSON; `int` rejects them.
+    except json.JSONDecodeError as error:
+        return f"at line {error.lineno}, column {error.colno}"
     except ValueError:
-        return json.dumps(word, ensure_ascii=False)
+        return "it has NaN or Infinity"
+    return ""
 
 
-def _is_misspelt(word: str) -> bool:
-    return _as_json(word) != word and _MISSPELT.match(word) is not None
+def _looks_like_json(text: str) -> bool:
+    """Looks at the text without its surroundings, and also with them, because a string may contain such marks."""
+    if "```json" in text:
+        return True
+    forms = [form.strip().rstrip(",;").strip() for form in (text, _SURROUNDINGS.sub("", text))]
+    return any(not _flaw(form) or _CONSTANT.fullmatch(form) or _STRUCTURE.fullmatch(form) for form in forms)
 
 
-def _takes_string(signature: str, place: Union[int, str]) -> bool:
-    """Looks up a parameter by its position or its name in a signature, such as ``(item: str, count: int = 1)``."""
-    inner, count = signature.partition(" -> ")[0][1:-1], 1
+def _takes_as_string(signature: str, place: Union[int, str], text: str) -> bool:
+    """Looks up a parameter by its position or its name in a signature, such as ``(item: str, count: int = 1)``.
+    For one that also takes null, a word such as ``None`` stays ambiguous.
+    """
+    inner, count = _OPTIONAL_STRING.sub("str | None", signature.partition(" -> ")[0][1:-1]), 1
     while count:  # Commas in brackets and quotes separate no parameters.
         inner, count = re.subn(r"""\[[^\[\]]*\]|\([^()]*\)|<[^<>]*>|\{[^{}]*\}|'[^']*'|"[^"]*\"""", "…", inner)
     parameters = [one for one in inner.split(", ") if one not in ("/", "*")]
-    found = (
-        parameters[place : place + 1]
-        if isinstance(place, int)
-        else [one for one in parameters if one.startswith(f"{place}: ")]
-    )
-    return any(map(_STRING.fullmatch, found))
+    if isinstance(place, int):
+        further = [one for one in parameters[: place + 1] if re.match(r"\*\w", one)]
+        found = further or parameters[place : place + 1]
+    else:
+        further = [one for one in parameters if one.startswith("**")]
+        found = [one for one in parameters if one.partition(":")[0].partition("=")[0] == place] or further
+    string = _STRING.fullmatch(found[0]) if found else None
+    return string is not None and not (any(string.groups()) and _CONSTANT.fullmatch(text))

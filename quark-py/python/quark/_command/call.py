@@ -22,7 +22,8 @@ Starts a task or calls an actor, and prints the result as a line of JSON, or not
   quark call TYPE ID METHOD [ARGUMENT ...]   as in: quark call Cart ann add apple quantity=2
 
 An ARGUMENT is JSON, or else a string: 3 is a number, true a boolean, and apple and '"3"' are strings. NAME=VALUE is a
-keyword argument. A job continues after --timeout.
+keyword argument, and @FILE stands for the content of a file. Unless its parameter is a str, a word that looks like
+broken JSON is refused, and so is a file that is no JSON. A job continues after --timeout.
 
 With --key, the work takes effect once, however often the command is run. With --enqueue, it is only stored, and the id
 of a task's job is printed.
@@ -41,7 +42,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
         metavar="PAYLOAD",
         nargs="*",
         default=[],
-        help="the arguments; for a handler a string, @FILE for the content of a file, or - for standard input",
+        help="the arguments, or @FILE for one; for a handler a string, @FILE, or - for standard input",
     )
     stores.add_option(sub)
     add_cluster(sub)
