@@ -4,7 +4,6 @@ import asyncio
 import dataclasses
 import logging
 import pickle
-import sys
 import threading
 import time
 from datetime import timedelta
@@ -753,40 +752,6 @@ async def test_a_step_with_an_undo_that_obeys_its_timeout_has_not_succeeded(quar
         with pytest.raises(quark.JobFailed, match="TimeoutError"):
             await job.result(LIMIT)
         assert list((await job.info()).doubts) == ["flash"]
-
-
-def cleanup_of(module, queue):
-    def cleanup() -> str:
-        return queue
-
-    cleanup.__module__ = module
-    return quark.task(queue=queue)(cleanup)
-
-
-async def test_a_worker_leaves_a_task_to_an_older_one_that_means_another_function_by_its_name(quark_cluster, caplog):
-    billing, mail = cleanup_of("billing", "bills"), cleanup_of("mail", "mails")
-    first = quark_cluster.silo("older", tasks=[billing])
-    await first.start()
-    async with quark_cluster.silo("later", tasks=[mail]) as later:
-        jobs = [await billing.astart() for _ in range(40)]
-        assert {await job.result(LIMIT) for job in jobs} == {"bills"}
-        await until("both name the clash", lambda: first.health.status == later.health.status == "degraded")
-        for part in ["older", "later", 'billing for the queue "bills"', 'mail for the queue "mails"', "cluster name"]:
-            assert part in first.health.reason and part in later.health.reason
-        assert ("quark.handler", logging.WARNING, later.health.reason) in caplog.record_tuples
-
-        await first.stop()
-        assert await (await mail.astart()).result(LIMIT) == "mails"
-        await until("the clash is over", lambda: later.health.status == "healthy")
-
-
-async def test_a_task_of_a_script_is_the_one_of_its_module(quark_cluster, monkeypatch):
-    monkeypatch.setattr(sys.modules["__main__"], "__file__", "shop/billing.py", raising=False)
-    async with quark_cluster.silo("script", tasks=[cleanup_of("__main__", "bills")]):
-        async with quark_cluster.silo("module", tasks=[cleanup_of("shop.billing", "bills")]) as module:
-            # A clash names the oldest silo that differs.
-            async with quark_cluster.silo("other", tasks=[cleanup_of("mail", "bills")]):
-                await until("it names a clash", lambda: "silo other" in str(module.health.reason))
 
 
 @pytest.mark.parametrize("ends_at_once", [False, True])

@@ -210,10 +210,13 @@ impl Dispatcher {
         None
     }
 
-    /// Returns false if a task that is claimed here could not run, or might run the wrong function.
+    /// Returns false if a task that is claimed here could not run.
     pub(super) fn can_run(&self) -> bool {
         self.mailboxes.upgrade().is_some_and(|mailboxes| mailboxes.can_begin_tasks())
-            && !self.context.caller().is_some_and(|caller| self.clash.gives_way(caller, self.context.name()))
+    }
+
+    pub(super) fn clash(&self) -> &ClashWatch {
+        &self.clash
     }
 
     pub(super) fn running_jobs(&self) -> usize {
@@ -238,7 +241,10 @@ impl Dispatcher {
 
     /// Has a new job stored with its claim, if its round comes that far without any wait.
     pub(crate) fn offer(self: &Arc<Self>, id: &Text, job: &NewJob) {
-        let may_run = |caller| KnownOrders::of(caller).is_paused(self.context.name()) == Some(false);
+        let may_run = |caller| {
+            KnownOrders::of(caller).is_paused(self.context.name()) == Some(false)
+                && !self.clash.leaves(caller, job.job())
+        };
         if self.context.caller().is_some_and(may_run)
             && !self.places.are_all_taken()
             && self.rounds(Kind::Jobs).begin_at_once(id)
@@ -298,6 +304,7 @@ impl Dispatcher {
                 courier,
                 newest_read: &this.newest_read,
                 places: &this.places,
+                clash: &this.clash,
                 make_room: &step_aside,
                 gives_way: &gives_way,
             };

@@ -1,4 +1,4 @@
-//! Where a silo's tasks are defined. A job stores only the name of its task, so only this tells two tasks of one name apart.
+//! Where a silo's tasks are defined. Workers tell two tasks of one name apart by this.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,22 +20,22 @@ impl TaskDefinition {
         Self { module, queue }
     }
 
-    /// Returns true if both may be one file. A script lacks the names of its packages, as does an import from within them.
+    /// Returns true if its module and this one may be one file. A script lacks the names of its packages, as does an import from within them.
     #[must_use]
-    pub fn has_module_of(&self, other: &Self) -> bool {
-        self.module.rsplit('.').zip(other.module.rsplit('.')).all(|(own, other)| own == other)
+    pub fn may_be_in(&self, module: &str) -> bool {
+        self.module.rsplit('.').zip(module.rsplit('.')).all(|(own, other)| own == other)
+    }
+
+    /// Returns the module; for a language without modules, its name in angle brackets.
+    #[must_use]
+    pub fn module(&self) -> &str {
+        &self.module
     }
 
     /// Returns the queue.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.queue
-    }
-
-    /// Returns true if both name the same queue.
-    #[must_use]
-    pub fn has_queue_of(&self, other: &Self) -> bool {
-        self.queue == other.queue
     }
 }
 
@@ -84,11 +84,17 @@ impl TaskDefinitions {
         self.groups.iter().find(|group| group.names.contains(name)).map(|group| &group.definition)
     }
 
-    /// Returns the queue of the task with this name, whether the silo takes that or not.
+    /// Returns the definition of the task with this name, whether the silo takes its queue or not.
+    #[must_use]
+    pub fn definition_of(&self, name: &str) -> Option<&TaskDefinition> {
+        let group = self.groups.iter().chain(&self.others).find(|group| group.names.contains(name));
+        group.map(|group| &group.definition)
+    }
+
+    /// Returns the queue of that definition.
     #[must_use]
     pub fn queue_of(&self, name: &str) -> Option<&str> {
-        let group = self.groups.iter().chain(&self.others).find(|group| group.names.contains(name));
-        group.map(|group| group.definition.queue())
+        self.definition_of(name).map(TaskDefinition::queue)
     }
 
     /// Iterates over the queues of all its tasks. One may come several times.

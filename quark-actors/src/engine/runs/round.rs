@@ -22,6 +22,7 @@ use crate::engine::controls::KnownOrders;
 use crate::engine::job_census;
 use crate::engine::jobs::expiries::{self, ExpiredEnd};
 use crate::engine::jobs::{erasures, gatherings, lines, order, pauses, reads, retries};
+use crate::engine::tasks::task_clash::ClashWatch;
 use crate::engine::wakeup::{NewestRead, Wakeup};
 use crate::rules::jobs::StoredJob;
 use crate::rules::runs::{Ending, QueuedMessage};
@@ -54,6 +55,7 @@ pub(crate) struct Round<'a> {
     pub(crate) courier: Courier<'a>,
     pub(crate) newest_read: &'a NewestRead,
     pub(crate) places: &'a JobSlots,
+    pub(in crate::engine) clash: &'a ClashWatch,
     /// Lets another round begin while this one goes on.
     pub(crate) make_room: &'a (dyn Fn() + Sync),
     /// Takes the priority of the round's job. Returns true if a round with a higher one waits for room.
@@ -357,6 +359,8 @@ impl Round<'_> {
             self.courier.commit(rows).await?;
         } else if !KnownOrders::of(caller).let_run(self.courier.context).await {
             // The scanner finds it when its type is resumed.
+            return Ok(Next::Nothing);
+        } else if is_for_workers && self.clash.leaves(caller, &job) {
             return Ok(Next::Nothing);
         } else if is_for_workers && Suspects::hold_up(caller, job.history().crashes) {
             // That may take long, so other tasks get the slot.

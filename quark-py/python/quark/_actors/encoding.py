@@ -144,7 +144,8 @@ class Method:
         def converter(annotation: Any, name: str) -> Converter:
             return self._converter(annotation, Role.ARGUMENT, name)
 
-        return Parameters(self.full_name, description + self.signature_text, signature, self.codec, converter, optional)
+        facts = {"module": self._kind._quark_definition[0]} if self._is_task else None
+        return Parameters(self.full_name, description + self.signature_text, signature, self.codec, converter, optional, facts)
 
     def secret_places(self) -> List[str]:
         """Returns the places of the secrets in its arguments and its result."""

@@ -157,7 +157,7 @@ impl TaskFeed {
         let taken = self.taken.iter().map(|(_, number)| number).chain(&self.kept).copied().collect();
         Some(Demand {
             name: self.name.clone(),
-            most: self.share.most(),
+            most: self.share.most() + self.passed(),
             lowest: share?.lowest()?,
             taken,
             takes_own_queue: self.takes_own_queue,
@@ -165,10 +165,16 @@ impl TaskFeed {
         })
     }
 
+    /// Returns the number of jobs that a read is to pass over, because they are for another task of this name.
+    fn passed(&self) -> usize {
+        let passed = |it: Arc<Dispatcher>| Some(it.clash().passed(it.context().caller()?, &self.name));
+        self.dispatcher.upgrade().and_then(passed).unwrap_or(0)
+    }
+
     /// Takes the due tasks that the read has found.
     pub(super) fn fill<K: Ord>(
         &mut self,
-        found: Vec<FoundTask>,
+        mut found: Vec<FoundTask>,
         order: impl Fn(&JobRow) -> K,
         is_foreign: impl Fn(&JobRow) -> bool,
     ) {
@@ -177,6 +183,7 @@ impl TaskFeed {
             return self.kept.clear();
         }
         let Some(dispatcher) = self.dispatcher.upgrade() else { return };
+        dispatcher.clash().pass_over(&mut found);
         self.round.note(&found);
         self.share = self.round.limit(self.share);
         let has_more = !found.is_empty() && found.len() >= self.share.most();
