@@ -3,7 +3,7 @@
 #   curl -X POST localhost:8000/ann
 #   docker compose exec web quark status
 # Before each deploy, check the waiting jobs against the new code:
-#   docker compose build && docker compose run --rm worker quark jobs check /shop.py --strict && docker compose up --detach
+#   docker compose build && docker compose run --rm worker quark jobs check /shop.py && docker compose up --detach
 x-quark: &quark
   build: .
   environment:

@@ -15,7 +15,7 @@ spec:
       containers:
         - name: check
           image: registry.example.org/shop:2
-          command: [quark, jobs, check, /shop.py, --strict]
+          command: [quark, jobs, check, /shop.py]
           env:
             - name: QUARK_STORAGE
               valueFrom: {secretKeyRef: {name: quark-postgres, key: url}}

@@ -133,7 +133,7 @@ async def test_each_harmful_edit_is_reported_and_no_other(quark_cluster, strict)
         groups = [(one.outcome, one.jobs, detail in one.detail, one.example in jobs) for one in report.findings]
         assert groups == [(outcomes[strict], 2, True, True)], (edit, report)
     for edit in HARMLESS:
-        assert await check(tasks=[subscription(edit, strict)]) == (2, [], []), edit
+        assert await check(tasks=[subscription(edit, strict), checked_errand]) == (2, [], []), edit
 
 
 async def approval() -> None:
@@ -202,12 +202,13 @@ async def test_unchanged_code_is_not_reported_also_if_its_jobs_are_overdue_signa
     async with quark_cluster.silo("old", tasks=tasks[:2]):
         jobs = [await on_thread.astart(), *[await waiter.astart(kind) for kind in (*WAITS, "child")]]
         await quark_cluster.advance(minutes=1)
-    assert await check(tasks=tasks) == (len(jobs), [], [])
+    # The limit has let one child be queued.
+    assert await check(tasks=tasks) == (len(jobs) + 1, [], [])
     for job in jobs:
         await job.signal("go")
     await quark_cluster.advance(days=3)
     await asyncio.to_thread(lambda: (Admin().pause(jobs[1]), Admin().pause(on_thread)))
-    assert await check(tasks=tasks) == (len(jobs), [], [])
+    assert await check(tasks=tasks) == (len(jobs) + 1, [], [])
 
 
 async def test_a_job_of_a_killed_worker_is_replayed_up_to_its_stored_steps(quark_cluster):
@@ -314,8 +315,8 @@ async def test_a_held_job_shows_whether_a_fix_would_release_it(quark_cluster):
     async with quark_cluster.silo("wrong", tasks=[wrong]):
         await quark_cluster.advance(days=30)
         assert (await job.info()).waits_for == "a rollback or a fix"
-    assert found(await check(tasks=[wrong]))[0][:2] == ("held", 1)
-    assert await check(tasks=[subscription("skip", strict=True)]) == (1, [], [])
+    assert found(await check(tasks=[wrong, checked_errand]))[0][:2] == ("held", 1)
+    assert await check(tasks=[subscription("skip", strict=True), checked_errand]) == (1, [], [])
 
 
 def order(step="charge"):
@@ -367,7 +368,8 @@ async def test_the_job_of_an_actor_reads_the_store_and_changes_nothing(
         )
 
     admin, before = Admin(url, cluster_name), export()
-    assert await check(admin, actors=[old], tasks=[checked_errand]) == (1, [], [])
+    # Two errands are queued.
+    assert await check(admin, actors=[old], tasks=[checked_errand]) == (3, [], [])
     [(outcome, _, step)] = found(await check(admin, actors=[order("debit")], tasks=[checked_errand]))
     assert outcome == "new step" and step.startswith("debit 1") and "tea" in step
     assert export() == before and "Order" in before
@@ -410,10 +412,10 @@ async def test_what_cannot_be_checked_is_named_and_jobs_without_steps_do_not_run
     is_deployed = True
     monkeypatch.setattr(_check, "_PATIENCE", 1)
     report = await check(tasks=[troubled])
-    undecided, *others = report.unchecked
+    [undecided] = report.unchecked
     assert (undecided.outcome, undecided.jobs) == ("undecided", 2) and undecided.example in (pausing.id, hanging.id)
-    assert {group[2:5] for group in others} == {("unknown type", 1, job.id) for job in (unknown, never_begun)}
-    assert report[:2] == (0, [])
+    assert {group[2:5] for group in report.findings} == {("unknown type", 1, job.id) for job in (unknown, never_begun)}
+    assert report.unchanged == 1
 
 
 async def test_a_failed_job_is_named_if_its_retry_would_repeat_a_step_until_it_is_dismissed(quark_cluster):
@@ -431,9 +433,67 @@ async def test_a_failed_job_is_named_if_its_retry_would_repeat_a_step_until_it_i
     assert await check(tasks=[shipping]) == (1, [], [])
     name = "debit"
     report = await check(tasks=[shipping])
-    assert (report.findings, [group[2:] for group in report.unchecked]) == ([], [("failed", 1, jobs[0].id, "debit")])
+    assert (report.findings, [group[2:6] for group in report.unchecked]) == ([], [("failed", 1, jobs[0].id, "debit")])
     await asyncio.to_thread(lambda: Admin().jobs(shipping).dismiss())
     assert await check(tasks=[shipping]) == (0, [], [])
+
+
+def shop(edit=None):
+    class Stock(quark.Actor[int]):
+        async def plan(self) -> None:
+            self.remind("_recount", after=DAY, args=[7])
+
+        async def _recount(self, shelf: bool if edit == "type" else int) -> None:
+            effects.append("recount")
+
+        async def put_back(self, count: bool if edit == "type" else int) -> None:
+            effects.append("put back")
+
+    @quark.task
+    def refund(order: bool if edit == "type" else int) -> None:
+        effects.append("refund")
+
+    @quark.task
+    async def buy() -> None:
+        await quark.step("charge", effect, "charge").undo(refund, True if edit else 7)
+        await quark.until("packed")
+
+    if edit == "methods":
+        del Stock._recount, Stock.put_back
+    return {"actors": [Stock], "tasks": [buy, refund]}
+
+
+@pytest.mark.parametrize("store", ["sqlite", "redis", "postgres"])
+async def test_each_stored_call_that_no_replay_reaches_must_fit_the_new_code(
+    quark_cluster, store, request, tmp_path, cluster_name
+):
+    url = f"sqlite:{tmp_path}/quark.db" if store == "sqlite" else request.getfixturevalue(f"{store}_url")
+    old, admin = shop(), functools.partial(Admin, url, cluster_name)
+    (stock,), (buy, refund) = old.values()
+    async with quark_cluster.silo("old", actors=[stock], tasks=[buy], storage=url, cluster=cluster_name) as silo:
+        await silo.actor(stock, "tea").plan()
+        await buy.astart()
+        await quark_cluster.advance(minutes=1)
+    async with quark_cluster.silo("other", tasks=[checked_errand], storage=url, cluster=cluster_name) as silo:
+        await refund.astart(7)
+        await refund.using(delay=DAY).astart(order=7)
+        await (await refund.astart(7)).cancel()
+        await refund.using(id="ann").prepare(7).aschedule(every=DAY)
+        for _ in range(260):
+            await quark.enqueue(silo.actor(stock, "jam").put_back, 2)
+
+    async def findings(**code):
+        report = await check(admin(), **code)
+        return {(one.kind, one.actor_type, one.outcome): one.jobs for one in report.findings}
+
+    of_refund = {"job": 2, "compensation": 1, "schedule": 1}
+    of_stock = {("reminder", "Stock", "held"): 1, ("message", "Stock", "held"): 260}
+    assert await check(admin(), **old) == (3, [], [])
+    assert await findings(**shop("methods") | {"tasks": [buy, refund]}) == of_stock
+    held = {(kind, "refund", "held"): count for kind, count in of_refund.items()}
+    assert await findings(**shop("type")) == held | of_stock
+    gone = {(kind, "refund", "unknown type"): count for kind, count in of_refund.items()}
+    assert await findings(actors=[stock], tasks=[buy]) == gone
 
 
 async def test_bad_input_is_named(quark_cluster):

@@ -56,10 +56,11 @@ async def test_it_finds_the_store_of_the_program_and_exits_with_1_for_a_finding(
     assert [one.id for one in Admin(url).jobs()] == [job.id]
 
     (tmp_path / "lacking.py").write_text(PROGRAM.format(step="charge").replace('name="subscription"', 'name="plan"'))
-    lenient, strict = check(tmp_path, "lacking"), check(tmp_path, "lacking", "--strict")
-    assert (lenient.returncode, strict.returncode, check(tmp_path, "same", "--strict").returncode) == (0, 1, 0)
-    assert "1 job left out, for which --strict would fail" in lenient.stdout
-    assert all(f"1 job of subscription not checked, such as {job.id}" in one.stderr for one in (lenient, strict))
+    strict, lenient = check(tmp_path, "lacking"), check(tmp_path, "lacking", "--no-strict")
+    assert (strict.returncode, lenient.returncode, check(tmp_path, "same", "--strict").returncode) == (1, 0, 0)
+    assert "if other services run what these modules lack, add --no-strict" in strict.stdout
+    assert all("1 job of subscription would never run" in one.stdout for one in (lenient, strict))
+    assert check(tmp_path, "renamed", "--no-strict").returncode == 1
 
 
 REFUNDS = """
@@ -75,7 +76,7 @@ async def refunded_order() -> None:
 """
 
 
-async def test_strict_fails_for_a_renamed_compensation_and_for_a_mistyped_cluster(quark_cluster, tmp_path):
+async def test_it_fails_for_a_renamed_compensation_and_for_a_mistyped_cluster(quark_cluster, tmp_path):
     @quark.task
     def stored_refund() -> None: ...
 
@@ -90,13 +91,14 @@ async def test_strict_fails_for_a_renamed_compensation_and_for_a_mistyped_cluste
         await quark_cluster.advance(minutes=1)
     (tmp_path / "same.py").write_text(REFUNDS.format(name="stored_refund"))
     (tmp_path / "renamed.py").write_text(REFUNDS.format(name="repayment"))
-    strict = ("--strict", "--storage", url)
+    store = ("--storage", url)
 
-    assert check(tmp_path, "same", *strict).returncode == 0
-    mistyped = check(tmp_path, "same", *strict, "--cluster", "typo")
+    assert check(tmp_path, "same", *store).returncode == 0
+    mistyped = check(tmp_path, "same", *store, "--cluster", "typo")
     assert mistyped.returncode == 2 and "the cluster 'typo' has no jobs" in mistyped.stderr
-    renamed = check(tmp_path, "renamed", *strict)
-    assert renamed.returncode == 1 and f"1 job of stored_refund not checked, such as {job.id}" in renamed.stderr
+    renamed = check(tmp_path, "renamed", *store)
+    assert renamed.returncode == 1 and "1 compensation of stored_refund would never run" in renamed.stdout
+    assert f"such as {job.id}" in renamed.stdout
 
 
 @pytest.mark.parametrize("words, error", [((), "check takes the modules"), (("shpo",), "there is no module shpo")])

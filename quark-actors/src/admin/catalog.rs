@@ -27,7 +27,7 @@ use tokio::time::Instant;
 pub use self::actions::{Action, ActionOptions};
 pub use self::admin::{Admin, Claim};
 pub use self::backlog::Backlog;
-pub use self::check::{Check, CheckBatch, CheckedJob};
+pub use self::check::{Check, CheckBatch, CheckedJob, StoredCall};
 pub use self::job_search::{FoundJobs, JobSearch};
 use self::least::Least;
 pub use self::schedules::Schedule;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyList};
 use quark_actors::catalog::{self, CheckBatch};
 use tokio::sync::Mutex;
 
@@ -41,6 +42,25 @@ impl Check {
             pass.batch = pass.check.next(&name).await?;
             Ok(pass.batch.as_ref().map(|batch| (batch.size(), batch.needs_silo())))
         })
+    }
+
+    /// Returns the stored calls of the batch, each as its kind, id, type, method, encoding and arguments.
+    fn calls<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
+        let pass = self.0.clone();
+        let calls = Store::run(py, async move {
+            Ok(pass.lock().await.batch.as_mut().map(CheckBatch::take_calls).unwrap_or_default())
+        })?;
+        let tuples = calls.into_iter().map(|call| {
+            (
+                call.kind,
+                call.id,
+                call.actor_type,
+                call.method,
+                call.encoding,
+                PyBytes::new(py, &call.arguments),
+            )
+        });
+        PyList::new(py, tuples)
     }
 
     /// Waits for the replays of the batch, and returns a JSON list.

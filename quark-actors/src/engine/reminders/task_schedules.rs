@@ -108,7 +108,7 @@ pub(super) fn letter(actor: &ActorKey, reminder: &Reminder) -> Result<Letter> {
     Ok(letter.with_terms(|own| *own = *terms.unwrap_or_default()))
 }
 
-fn start_of(reminder: &Reminder) -> Result<Body> {
+pub(crate) fn start_of(reminder: &Reminder) -> Result<Body> {
     Body::decode(reminder.arguments.clone())
         .map_err(|_| Error::new(ErrorKind::Protocol, "the start that a schedule has stored cannot be read"))
 }

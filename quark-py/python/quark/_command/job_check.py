@@ -22,10 +22,9 @@ _FINDINGS = {
     "held": "would be held",
     "fails": "would fail, and be retried",
     "ends": "would end",
+    "unknown type": "would never run, because these modules have no such task or actor",
 }
 _UNCHECKED = {
-    "unknown type": "these modules have no such task or actor, so no worker with this code would run it",
-    "unknown undo": "that job has stored this compensation, but these modules have no such task or actor",
     "not suspended": "it is being cancelled or retried at the moment",
     "failed": "it has failed, and a retry with this code would not follow its stored steps; retry or dismiss it first",
     "undecided": "the replay neither ends nor becomes idle",
@@ -33,7 +32,9 @@ _UNCHECKED = {
 
 
 def run(options: Options, modules: list[str]) -> int:
-    """Returns 1 if a job would do anything but wait as before or, with ``--strict``, if one was left out."""
+    """Returns 1 if a job would do anything but wait as before, or was left out."""
+    if options.strict and options.no_strict:
+        raise options.refused("--strict does not go with --no-strict")
     try:
         with starts_in_memory("import"):
             report = asyncio.run(_check(options, discovery.Program(modules)))
@@ -41,10 +42,15 @@ def run(options: Options, modules: list[str]) -> int:
         print_program_error(error)
         return 1
     _print(report)
-    if report.unchecked:
-        left_out = output.some(sum(group.jobs for group in report.unchecked), "job")
-        print(f"{left_out} left out, " + ("so --strict fails" if options.strict else "for which --strict would fail"))
-    return int(bool(report.findings or options.strict and report.unchecked))
+    lacking = [group for group in report.findings if group.outcome == "unknown type"]
+    if len(report.findings) > len(lacking):
+        return 1
+    if options.no_strict or not (lacking or report.unchecked):
+        return 0
+    reasons = ["other services run what these modules lack"] * bool(lacking)
+    reasons += ["the jobs that were not checked do not matter"] * bool(report.unchecked)
+    print(f"the check fails; if {', and '.join(reasons)}, add --no-strict")
+    return 1
 
 
 async def _check(options: Options, program: discovery.Program) -> CheckReport:
@@ -57,8 +63,8 @@ async def _check(options: Options, program: discovery.Program) -> CheckReport:
         admin = stores.admin(options)
         if not admin.types():
             problem = f"the cluster {options.cluster!r} has no jobs in this store"
-            if options.strict and given.cluster is not None:
-                raise options.refused(f"{problem}; check --cluster, or leave out --strict if it has none yet")
+            if not options.no_strict and given.cluster is not None:
+                raise options.refused(f"{problem}; check --cluster, or add --no-strict if it has none yet")
             output.warn(problem)
         if not options.verbose:  # The silo would log the forecasts as if they had happened.
             logging.getLogger("quark").setLevel(logging.CRITICAL)
@@ -95,4 +101,4 @@ def _print(report: CheckReport) -> None:
 
 def _subject(group: JobGroup) -> str:
     """The one method of a task is ``run``."""
-    return f"{output.some(group.jobs, 'job')} of {group.actor_type}.{group.method}".removesuffix(".run")
+    return f"{output.some(group.jobs, group.kind)} of {group.actor_type}.{group.method}".removesuffix(".run")

@@ -39,7 +39,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
   quark jobs paused           what is paused
   quark jobs wake JOB [STEP]  ends its delay, sleep or timeout, or the pause before its next attempt
   quark jobs signal JOB NAME [VALUE]
-                              stores a value for its quark.until(NAME): JSON or a string, by default true
+                              stores a value for its quark.until(NAME): JSON, a string or @FILE, by default true
 
 JOB is an id from the list, or a name from the page, such as process/3. TYPE is a task or an actor type. JOBS are
 several of those, or a TYPE and filters; the command then counts them, and asks first."""
@@ -51,7 +51,7 @@ _FLAGS = {
     **dict.fromkeys(("rate", "yes"), tuple(BULK)),
     "all": ("list", *BULK),
     "json": ("list", "causes", "show"),
-    "strict": ("check",),
+    **dict.fromkeys(("strict", "no_strict"), ("check",)),
     "force": ("retry", "run-again", "cancel", "pause"),
     "without_signals": ("run-again",),
 }
@@ -78,8 +78,9 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the results of steps too")
     force = "also where calls may take effect again; let a held job drop unknown fields; pause any type"
     sub.add_argument("--force", action="store_true", help=force)
-    strict = "let check also fail if the code lacks the task of an unfinished job, or a job with steps is left out"
-    sub.add_argument("--strict", action="store_true", help=strict)
+    sub.add_argument("--strict", action="store_true", help="the default of check")
+    lenient = "check only warns of tasks and actors that the code lacks, and of jobs that it could not check"
+    sub.add_argument("--no-strict", action="store_true", help=lenient)
     sub.add_argument("--without-signals", action="store_true", help="run-again sends no signal of the old job again")
     add_cluster(sub)
 

@@ -132,9 +132,8 @@ class Admin:
         return workers_of(report_of(self._storage, self._named_cluster))
 
     def check_jobs(self, *, tasks: Iterable[Any] = (), actors: Iterable[Any] = ()) -> CheckReport:
-        """Replays the unfinished and failed jobs against these tasks and actor classes, as ``quark jobs check`` does.
-        Its ``--strict`` asks for a report with neither ``findings`` nor ``unchecked`` jobs. Only the command also looks
-        for the tasks of stored compensations, so you need not name those here.
+        """Tries the stored jobs, compensations, schedules, reminders and messages on these tasks and actor classes, as
+        ``quark jobs check`` does. That passes for a report with neither ``findings`` nor ``unchecked`` jobs.
 
         It runs no step, and writes nothing to the store. Code outside of steps runs as in any replay. Meanwhile, the
         starts and signals of this whole process are dropped, so it is for tests and scripts.
@@ -152,8 +151,7 @@ class Admin:
             raise InvalidArgumentError("check_jobs needs the new code, as tasks=[…] or actors=[…]")
         if has_running_loop():
             raise RuntimeError("check_jobs() would block the event loop; call it with asyncio.to_thread")
-        report = asyncio.run(check(self._native, self._cluster, code, lambda done, total: None))
-        return report._replace(unchecked=[group for group in report.unchecked if group.outcome != "unknown undo"])
+        return asyncio.run(check(self._native, self._cluster, code, lambda done, total: None))
 
     def types(self) -> list[str]:
         """Returns the names of the types and tasks that have jobs in the store."""

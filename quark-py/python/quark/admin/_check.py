@@ -1,5 +1,6 @@
-"""Replays the jobs of a store against the code of this process. The native module has the rules."""
+"""Tries the jobs and the other stored calls of a store on the code of this process. The native module has the rules."""
 
+import asyncio
 import contextlib
 import functools
 import json
@@ -8,7 +9,9 @@ from typing import Any, Callable
 from uuid import uuid4
 
 from .. import _quark
-from .._runtime import process
+from .._actors.encoding import reminder_method
+from .._actors.refusals import ArgumentsError
+from .._runtime.errors import InvalidArgumentError
 from .._runtime.event_loop import bridge, wait_for
 from .._silo import stores
 from .._silo.asyncio_api import Silo
@@ -22,7 +25,7 @@ _TASKS_AT_ONCE = 32
 _PATIENCE = 30
 #: From this number of groups on, the cause of an outcome makes no further one.
 _MOST_GROUPS = 1_000
-_FINDINGS = ("new step", "held", "fails", "ends")
+_FINDINGS = ("new step", "held", "fails", "ends", "unknown type")
 
 
 async def check(
@@ -35,14 +38,18 @@ async def check(
     new_silo = functools.partial(
         Silo, "check", membership=url, storage=url, cluster=cluster, max_tasks=_TASKS_AT_ONCE, **of_code
     )
-    batches = admin.check(process.types[new_silo()._native])
+    new_silo()  # Refuses the code that a worker would refuse.
+    kinds = _classes(of_code)
+    batches = admin.check(set(kinds))
     total = batches.total()
     progress(done, total)
     while batch := batches.next(name):
         size, needs_silo = batch
         async with contextlib.AsyncExitStack() as stack:
+            stack.enter_context(starts_in_memory(name))
+            # The program's validators run, and those of a `def` task may block.
+            await asyncio.to_thread(_try_calls, batches.calls(), kinds, groups)
             if needs_silo:
-                stack.enter_context(starts_in_memory(name))
                 silo = new_silo()
                 await silo.start()
                 stack.push_async_callback(silo.stop, 0)
@@ -52,6 +59,30 @@ async def check(
         done += size
         progress(done, max(done, total))
     return groups.report()
+
+
+def _classes(code: Mapping[str, Any]) -> dict[str, Any]:
+    actors = [one.func if isinstance(one, functools.partial) else one for one in code.get("actors") or ()]
+    return {kind.type_name: kind for kind in [*actors, *(task._quark_kind() for task in code.get("tasks") or ())]}
+
+
+def _try_calls(calls: list[tuple[str, str, str, str, str, bytes]], kinds: Mapping[str, Any], groups: "_Groups") -> None:
+    for kind, id, actor_type, method, encoding, arguments in calls:
+        outcome, detail = _forecast(kinds.get(actor_type), method, encoding, arguments)
+        groups.add(id=id, actor_type=actor_type, method=method, outcome=outcome, detail=detail, cause="", kind=kind)
+
+
+def _forecast(kind: Any, method: str, encoding: str, arguments: bytes) -> tuple[str, str]:
+    """Reads the arguments as a worker does. Messages and jobs may have the same methods as reminders."""
+    if kind is None:
+        return "unknown type", ""
+    if encoding not in ("", kind.encoding):
+        return "held", f"the arguments have the encoding {encoding}, and {kind.type_name} takes {kind.encoding}"
+    try:
+        reminder_method(kind, method).arguments(arguments)
+    except (ArgumentsError, InvalidArgumentError) as error:
+        return "held", error.message
+    return "waits", ""
 
 
 @contextlib.contextmanager
@@ -71,14 +102,16 @@ class _Groups:
         self._groups: dict[tuple[str, ...], JobGroup] = {}
         self._unchanged = 0
 
-    def add(self, *, id: str, actor_type: str, method: str, outcome: str, detail: str, cause: str) -> None:
+    def add(
+        self, *, id: str, actor_type: str, method: str, outcome: str, detail: str, cause: str, kind: str = "job"
+    ) -> None:
         if outcome == "waits":
-            self._unchanged += 1
+            self._unchanged += kind == "job"
             return
-        key: tuple[str, ...] = (actor_type, method, outcome, cause)
+        key: tuple[str, ...] = (kind, actor_type, method, outcome, cause)
         if key not in self._groups and len(self._groups) >= _MOST_GROUPS:
-            key = (actor_type, method, outcome)
-        group = self._groups.get(key) or JobGroup(actor_type, method, outcome, jobs=0, example=id, detail=detail)
+            key = (kind, actor_type, method, outcome)
+        group = self._groups.get(key) or JobGroup(actor_type, method, outcome, 0, id, detail, kind)
         self._groups[key] = group._replace(jobs=group.jobs + 1)
 
     def report(self) -> CheckReport:

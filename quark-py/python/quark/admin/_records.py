@@ -108,20 +108,23 @@ def time_of(seconds: float) -> datetime:
 
 
 class JobGroup(NamedTuple):
-    """Jobs of one task or method for which a check has the same outcome."""
+    """Jobs, or other stored calls, of one task or method for which a check has the same outcome."""
 
     #: The task or the actor type.
     actor_type: str
     method: str
-    #: In a finding: ``new step``, ``held``, ``fails`` or ``ends``. Otherwise ``unknown type``; ``not suspended`` for
-    #: a job that is just being cancelled or retried; ``failed`` for a failed job whose retry would not follow its
-    #: stored steps; or ``undecided`` for a replay that has neither ended nor become idle.
+    #: In a finding: ``new step``, ``held``, ``fails``, ``ends``, or ``unknown type`` if the code lacks the task or the
+    #: actor. Otherwise ``not suspended`` for a job that is just being cancelled or retried; ``failed`` for a failed job
+    #: whose retry would not follow its stored steps; or ``undecided`` for a replay that has neither ended nor become
+    #: idle.
     outcome: str
     jobs: int
-    #: The id of one of these jobs.
+    #: The id of one of these jobs, or of the job that has stored a compensation. Otherwise an actor: ``Cart/ann``.
     example: str
     #: The new step of that job, or its error.
     detail: str
+    #: What is counted: ``job``, ``compensation``, ``schedule``, ``reminder`` or ``message``.
+    kind: str = "job"
 
 
 class CheckReport(NamedTuple):
@@ -129,7 +132,7 @@ class CheckReport(NamedTuple):
 
     #: The number of jobs that would wait as before.
     unchanged: int
-    #: The jobs that would do something else.
+    #: The jobs that would do something else, and the other stored calls that could not run.
     findings: list[JobGroup]
-    #: The jobs whose task is missing, and the others with steps for which the check cannot vouch.
+    #: The jobs with steps for which the check cannot vouch.
     unchecked: list[JobGroup]

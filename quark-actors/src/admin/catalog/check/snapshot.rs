@@ -3,14 +3,13 @@
 //! 1. **A suspended job is copied as it was when it came to rest:** without the news that has come since, and with deadlines that do not pass.
 //! 2. **Any other job is copied as it is, with the [steps](StoredSteps) that its replay has to reach.**
 
-use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 use quark_core::Result;
 
-use super::Copied;
 use super::sandbox::Sandbox;
+use super::{Copied, StoredCall};
 use crate::base::clock::Clock;
 use crate::base::dry_run::StoredSteps;
 use crate::engine::jobs::reads;
@@ -27,12 +26,12 @@ const SOON: Duration = Duration::from_secs(600);
 /// The entries of a journal, each with its position and its time.
 type Journal = Vec<(u64, SystemTime, Entry)>;
 
+/// Also returns the compensations that the job has stored.
 pub(super) async fn copy(
     link: &StoreLink,
     listed: &JobRow,
     sandbox: &Sandbox,
-    types: &BTreeSet<String>,
-) -> Result<Copied> {
+) -> Result<(Copied, Vec<StoredCall>)> {
     let (id, mut journal) = (&listed.id, Journal::new());
     reads::each_entry(link, id, 0, |position, sent, entry| journal.push((position, sent, entry))).await?;
     journal.retain(|(.., entry)| {
@@ -41,20 +40,24 @@ pub(super) async fn copy(
     let state =
         if listed.start.is_task { None } else { sandbox.read(id.actor().clone()).await?.into_record() };
     // The row is read last, because it shows whether the journal and the state still belong to its suspension.
-    let job = match reads::load(link, id).await? {
-        Some(job) if may_resume(&job) => job,
-        Some(job) if !job.status().has_ended() => return Ok(Copied::NotSuspended),
-        _ => return Ok(Copied::NothingToReplay),
-    };
+    let job = reads::load(link, id).await?;
     let (now, mut entries) = (link.now().await?.shown, Entries::default());
     journal.iter().for_each(|(.., entry)| entries.add(entry.clone()));
+    let undos = entries.undos().into_iter().filter_map(Entry::undo);
+    let undos =
+        undos.map(|undo| StoredCall::new("compensation", id.to_string(), &undo.to(), &undo.body)).collect();
+    let job = match job {
+        Some(job) if may_resume(&job) => job,
+        Some(job) if !job.status().has_ended() => return Ok((Copied::NotSuspended, undos)),
+        _ => return Ok((Copied::NothingToReplay, Vec::new())),
+    };
     let is_suspended = job.row().state.version == listed.state.version
         && is_suspended(&job)
         && !journal.iter().any(|(.., entry)| is_pause_around_steps(entry, &entries));
     let steps = (!is_suspended).then(|| stored_steps(&entries));
     let journal = match &steps {
         None => at_suspension(journal, &job, now),
-        Some(steps) if steps.is_empty() => return Ok(Copied::NothingToReplay),
+        Some(steps) if steps.is_empty() => return Ok((Copied::NothingToReplay, undos)),
         Some(_) => without_pauses_around_steps(journal, &entries),
     };
     let mut copy =
@@ -65,9 +68,7 @@ pub(super) async fn copy(
     }
     sandbox.add(id, &copy, steps).await?;
     let bytes = copy.encoded_len() + state.map_or(0, |state| state.data.len());
-    let undos = entries.undos().into_iter().filter_map(Entry::undo);
-    let receivers = undos.map(|undo| (undo.to().actor_type.to_string(), undo.body.method.clone()));
-    Ok(Copied::Job { bytes, unknown_undos: receivers.filter(|(name, _)| !types.contains(name)).collect() })
+    Ok((Copied::Job { bytes }, undos))
 }
 
 /// Returns false for a job that ends whatever its code is, and for one whose journal is yet to change before its next run.
