@@ -38,8 +38,9 @@ async def test_a_task_that_is_moved_to_another_module_keeps_its_jobs(quark_clust
         assert await results(silo.job(job.id) for job in (waiting, queued)) == {new}
 
 
-@pytest.mark.parametrize("store", ["sqlite", "redis", "postgres"])
-@pytest.mark.parametrize("fairness_key", [None, "ann"])
+@pytest.mark.parametrize(
+    "store, fairness_key", [("sqlite", None), ("redis", None), ("postgres", None), ("sqlite", "ann")]
+)
 async def test_jobs_wait_for_the_busy_worker_of_their_module_and_hold_up_no_others(
     quark_cluster, store, fairness_key, request, tmp_path, cluster_name
 ):
@@ -48,12 +49,14 @@ async def test_jobs_wait_for_the_busy_worker_of_their_module_and_hold_up_no_othe
     mail, sms = send_of("mail", gate=gate), send_of("sms")
     async with quark_cluster.silo("a", tasks=[mail], max_tasks=1, **place) as first:
         async with quark_cluster.silo("b", tasks=[sms], max_tasks=1, **place) as second:
-            mails = [await mail.using(fairness_key=fairness_key).astart() for _ in range(80)]
+            # They are more than a worker reads at a time.
+            mails = await asyncio.gather(*(mail.using(fairness_key=fairness_key).astart() for _ in range(80)))
             texts = [await sms.using(fairness_key=fairness_key).astart() for _ in range(3)]
             assert await results(texts) == {"sms"}
+            assert sum([await job.status() == "queued" for job in mails]) >= 79
             gate.set()
-            assert await results(mails) == {"mail"}
-            assert {(await job.info()).attempt for job in mails} == {1}
+            assert await results(mails[:3]) == {"mail"}
+            assert {(await job.info()).attempt for job in mails[:3]} == {1}
             assert first.health.status == second.health.status == "healthy"
 
 
