@@ -201,9 +201,9 @@ async def test_a_job_that_could_be_retried_is_gone_when_its_actor_has_forgotten(
                 await job.status()
 
 
-async def test_a_result_that_cannot_be_stored_fails_only_a_job_that_is_remembered(quark_cluster, shop):
+async def test_a_result_that_cannot_be_stored_raises_only_for_whoever_reads_it(quark_cluster, shop):
     job = await started(shop, lambda self: work("lock", threading.Lock()))
-    with pytest.raises(quark.JobFailed, match="cannot be encoded"):
+    with pytest.raises(quark.ProtocolError, match="cannot be stored"):
         await job.result()
     await quark.enqueue(shop.actor(Order, "a").run)
     await quark_cluster.settle()

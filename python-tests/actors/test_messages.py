@@ -320,14 +320,21 @@ async def test_messages_and_jobs_are_refused_in_the_wrong_place(quark_cluster: C
             await quark.enqueue(silo.actor("Echo", "1").say)
 
 
-@pytest.mark.parametrize("method, value, problem", [("put", "saves", "save"), ("put", 5, "text=5"), ("gone", 1, "no method 'gone'")])
-async def test_a_message_that_does_not_fit_is_repeated_and_then_set_aside(
+async def test_a_message_that_saves_is_repeated_and_then_set_aside(quark_cluster: Cluster, silo: quark.Silo) -> None:
+    await quark.enqueue(silo.actor(Box, "b").put, "saves")
+    await quark_cluster.settle()
+    await quark_cluster.advance(minutes=30)
+    with pytest.raises(quark.HandlerFailedError, match="set aside.*save"):
+        await quark_cluster.settle()
+    assert await silo.actor(Box, "b").texts() == []
+
+
+@pytest.mark.parametrize("method, value, problem", [("put", 5, "text=5"), ("gone", 1, "no method 'gone'")])
+async def test_a_message_that_does_not_fit_is_set_aside_at_once(
     quark_cluster: Cluster, silo: quark.Silo, method: str, value: Any, problem: str
 ) -> None:
     await quark.enqueue(getattr(silo.actor("Box", "b"), method), value)
-    await quark_cluster.settle()
-    await quark_cluster.advance(minutes=30)
-    with pytest.raises(quark.HandlerFailedError, match=f"set aside.*{problem}"):
+    with pytest.raises(quark.HandlerFailedError, match=f"set aside: its stored call does not fit.*{problem}"):
         await quark_cluster.settle()
     assert await silo.actor(Box, "b").texts() == []
 

@@ -13,6 +13,7 @@ from typing import Any, List
 import pytest
 
 import quark
+from quark.admin import Admin
 from boxes import Closed, gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from command_for_tests import CLUSTER, printed, run
@@ -235,6 +236,7 @@ async def test_a_result_that_no_longer_fits_is_named_and_not_paid_for_again(quar
     await quark_cluster.advance(days=1, minutes=5)
     assert "the stored result of the step 'ask' is no int" in caplog.text and results == []
     gate("deployed").clear()
+    await asyncio.to_thread(Admin(quark_cluster.url).jobs(status="problem").retry)
     await quark_cluster.advance(minutes=5)
     assert (runs, results) == (["ask"], ["text"])
 
@@ -389,14 +391,14 @@ async def test_outside_of_a_job_a_step_is_an_error():
         quark.step("ask", work, "ask")
 
 
-@pytest.mark.parametrize(("result", "problem"), [(threading.Lock(), "cannot be stored"), ("x" * (2 << 20), "max_state")], ids=["lock", "large"])
-async def test_a_result_that_can_never_be_stored_fails_its_step_at_once(quark_cluster, result, problem):
+@pytest.mark.parametrize(("result", "problem"), [(threading.Lock(), "has run, but.*cannot be stored"), ("x" * (2 << 20), "has failed.*max_state")], ids=["lock", "large"])
+async def test_a_result_that_can_never_be_stored_is_not_made_again(quark_cluster, result, problem):
     async def script(self):
         await quark.step("ask", work, "ask", result)
 
     async with quark_cluster.silo("a", actors=[Flow], max_state=1 << 20) as silo:
         await start(silo, script)
-        with pytest.raises(quark.HandlerFailedError, match=f'the step "ask" has failed.*{problem}'):
+        with pytest.raises(quark.HandlerFailedError, match=f"the step .ask. {problem}"):
             await quark_cluster.settle()
     assert runs == ["ask"]
 
@@ -577,15 +579,13 @@ async def test_the_running_steps_of_the_last_silo_can_still_call_it(quark_cluste
     assert (runs, results) == (["slow", "paid"], [None])
 
 
-async def test_a_result_that_changes_its_type_and_a_condition_on_a_copy_are_warned_of(quark_cluster, silo, caplog):
+async def test_a_condition_on_a_copy_is_warned_of(quark_cluster, silo, caplog):
     async def script(self):
         state = self.state
-        await quark.step("untyped receipt", lambda: Receipt(3))
         await quark.until("copy", lambda: state.approver)
 
     await start(silo, script)
     await quark_cluster.settle()
-    assert "the result of the step 'untyped receipt', a Receipt, comes back as plain data" in caplog.text
     assert "the condition of 'copy'" in caplog.text
 
 

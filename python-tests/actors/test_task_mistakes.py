@@ -83,12 +83,11 @@ def test_an_exit_on_the_event_loop_fails_only_its_task_unless_a_signal_handler_a
     assert run_child(program).stdout.splitlines() == ["True 2", "True 4", "True 6"]
 
 
-async def test_a_worker_warns_of_a_result_that_does_not_fit_its_annotation(quark_cluster, caplog):
+async def test_a_result_that_does_not_fit_its_annotation_fails_its_job(quark_cluster):
     @quark.task
     def lacks_return() -> str:
         pass
 
     async with quark_cluster.silo("a", tasks=[lacks_return]):
-        with pytest.raises(quark.ProtocolError):
+        with pytest.raises(quark.JobFailed, match="TypeError: lacks_return: the result None cannot be stored"):
             await (await lacks_return.astart()).result(LIMIT)
-    assert "lacks_return: the result b'null' does not fit" in caplog.text

@@ -96,7 +96,8 @@ pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
             envelope.payload.clone(),
             context.options().encoding.clone(),
         );
-        let letter = context.addressed(letter).in_scope(RequestScope::of(&request)).seal(None, caller)?;
+        let mut letter = context.addressed(letter).in_scope(RequestScope::of(&request)).seal(None, caller)?;
+        letter.body.is_called = !request.is_one_way();
         // The first silo that has had this call may have started the job.
         let is_new = key.is_made();
         let job = intake::start(caller, letter, key, Some(request.time_left())).await?;

@@ -399,6 +399,9 @@ pub(crate) struct Body {
     /// The id of the job whose arguments an operator has started again.
     #[prost(string, tag = "15")]
     pub(crate) run_again_of: String,
+    /// A plain call has started this job, and waits to hear if its arguments do not fit.
+    #[prost(bool, tag = "80")]
+    pub(crate) is_called: bool,
 }
 
 /// The key of a job's start. It holds while the job has not ended, and for some time after that.

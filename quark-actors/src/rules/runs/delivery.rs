@@ -212,7 +212,11 @@ impl Delivery {
         if let Event::Failed(error) | Event::Rejected(error) = &event
             && self.is_unfit_call(error)
         {
-            self.report(Event::Halted(Halt::UnfitCall(error.message().to_owned())));
+            if self.work.body().is_called && !self.work.history().has_steps {
+                event = Event::Rejected(error.clone().with_retry_advice(RetryAdvice::Never));
+            } else {
+                self.report(Event::Halted(Halt::UnfitCall(error.message().to_owned())));
+            }
         }
         if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
             if let Some(reason) = self.misfit_of(journal, &event) {

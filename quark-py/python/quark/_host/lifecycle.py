@@ -319,7 +319,7 @@ class Runner:
                 logging.warn_once(f"result of {self.actor_type} {method.function.__name__}", text, error)
                 return error.stored
             self.note_failure(job, error, False)
-            raise
+            raise TypeError(str(error)) from None  # The name of its class is stored.
 
     def end(self, job: Job, actor: Any, method: Union[Method, Hook], result: Any) -> Optional[Job]:
         """Ends a step that succeeded."""

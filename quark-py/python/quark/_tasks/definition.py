@@ -143,7 +143,7 @@ class Definition:
             if not running.get().would_keep_outcome(None):
                 raise Discarded(f"{self.name} was told to stop, so its transaction is rolled back")
             if problem := view.job.keep_result(functools.partial(self.method.reply, result)):
-                raise final(TypeError(problem.removeprefix("TypeError: ")))
+                raise final(TypeError(problem.removeprefix("TypeError: ").removeprefix("UnfitResult: ")))
             return result
 
         def blocking(*values: Any, **names: Any) -> object:
