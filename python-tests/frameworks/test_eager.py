@@ -69,7 +69,7 @@ def test_a_start_has_run_its_job_with_stored_arguments_and_without_the_context_o
     day, token = datetime.date(2030, 1, 2), tenant.set("ann")
     job = look.start(day, (day,))
     tenant.reset(token)
-    assert ran == [(day, ["2030-01-02"], None, 1)]
+    assert ran == [(day, (day,), None, 1)]
     assert (job.status(), look.job(job.id).result()) == ("done", day)
     assert "silo" not in caplog.text
     with pytest.raises(TypeError):

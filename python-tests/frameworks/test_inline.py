@@ -99,7 +99,7 @@ def test_the_caller_gets_the_exception_wherever_it_is_raised(way):
         inline_failing("mail")
 
     @quark.task
-    def outer() -> object:
+    def outer() -> None:
         if way == "start":
             inline_failing.start("mail")
         elif way == "step":
@@ -111,7 +111,7 @@ def test_the_caller_gets_the_exception_wherever_it_is_raised(way):
         return threading.Lock() if way == "result" else None
 
     kind = {"result": TypeError, "assertion": pytest.fail.Exception}.get(way, KeyError)
-    with pytest.raises(kind, match="mail|cannot be encoded"):
+    with pytest.raises(kind, match="mail|cannot be stored"):
         if way == "many":
             quark.start_many([outer.prepare(), inline_failing.prepare("mail")])
         else:

@@ -186,7 +186,7 @@ async def test_the_rows_of_an_atomic_function_are_stored_with_its_outcome(db, sq
 
     async with db.silo(tasks=[billing, workflow, careless, mail]) as silo:
         assert await (await billing.astart(1)).result(LIMIT) == 1
-        for then, text in [("fail", "ValueError"), ("unstorable", "cannot be encoded")]:
+        for then, text in [("fail", "ValueError"), ("unstorable", "cannot be stored")]:
             with pytest.raises(quark.JobFailed, match=text):
                 await (await billing.astart(2, then)).result(LIMIT)
         with pytest.raises(quark.JobFailed, match="make it a step"):
