@@ -424,13 +424,14 @@ fn call(method: &Method) -> proc_macro2::TokenStream {
     let (ident, documentation) = (&method.signature.ident, &method.documentation);
     let name = name_of(ident);
     let (names, types): (Vec<_>, Vec<_>) = method.parameters.iter().cloned().unzip();
+    let texts = names.iter().map(name_of);
     let (returned, _) = result(&method.signature.output);
     // With a key, it waits for the same job through crashes and deploys.
     let reference = if method.is_job { quote!(self.0.__with_any_key()) } else { quote!(self.0) };
     quote! {
         #(#documentation)*
         pub async fn #ident(&self, #(#names: #types),*) -> ::quark_actors::Result<#returned> {
-            #reference.call(#name, (#(#names,)*)).await
+            #reference.__call_with_names(#name, &[#(#texts),*], (#(#names,)*)).await
         }
     }
 }

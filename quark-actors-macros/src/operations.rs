@@ -58,10 +58,11 @@ pub(crate) fn letters(this: &Type, actor_type: &LitStr, methods: &[&Method]) -> 
         let name = name_of(ident);
         let visibility = (!name.starts_with('_')).then(|| quote!(pub));
         let (names, types): (Vec<_>, Vec<_>) = method.parameters.iter().cloned().unzip();
+        let texts = names.iter().map(name_of);
         quote! {
             #(#documentation)*
             #visibility fn #ident(&self, #(#names: #types),*) -> ::quark_actors::messages::Letter {
-                ::quark_actors::messages::Letter::new((#actor_type, self.0.clone()), #name, (#(#names,)*))
+                ::quark_actors::messages::Letter::__with_names((#actor_type, self.0.clone()), #name, &[#(#texts),*], (#(#names,)*))
             }
         }
     });

@@ -41,7 +41,7 @@ pub use self::signal::Signal;
 use crate::api::messages::Enqueuing;
 use crate::api::rust_actors::turn::Turn;
 use crate::base::clock::Clock;
-use crate::base::codec::{encode, read};
+use crate::base::codec::{encode_shaped, read};
 use crate::engine::handles::book::{Answer, Cursor, Question, Topic};
 use crate::engine::handles::client::JobClient;
 #[doc(hidden)]
@@ -254,7 +254,7 @@ impl Jobs {
     /// # Errors
     /// Those of a handle.
     pub async fn signal_task(&self, task: &str, id: &str, name: &str, value: impl Serialize) -> Result<bool> {
-        self.signal_task_encoded(task, id, name, encode("value", &value)?).await
+        self.signal_task_encoded(task, id, name, encode_shaped("value", &value)?).await
     }
 
     /// The same with a value in JSON.
@@ -482,7 +482,7 @@ impl JobHandle {
     /// Stores a value with the job, which its wait for the [signal](crate::steps::signal) of this name gets, now or later. Further values are
     /// kept for [`next_signal`](crate::steps::next_signal). It fails with `INVALID_ARGUMENT` if the job has ended.
     pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<()> {
-        self.signal_encoded(name, encode("value", &value)?).await
+        self.signal_encoded(name, encode_shaped("value", &value)?).await
     }
 
     /// The same with a value in JSON.

@@ -17,7 +17,6 @@ pub(crate) mod steps;
 pub(crate) mod task_functions;
 pub(crate) mod tasks;
 pub(crate) mod turn;
-mod unknown_fields;
 pub(crate) mod worker;
 
 use std::any::Any;
@@ -39,7 +38,7 @@ use self::commit_and_rollback::end_turn;
 use self::interleaved_methods::{Ticket, TurnFn, run_interleaved};
 use self::method_errors::{panicked, until_cancelled};
 use self::turn::{Saves, Turn};
-use self::unknown_fields::UnknownFields;
+use crate::base::codec::{decode_state, encode_state};
 use crate::host::actor_type::ActorType;
 use crate::host::{Door, Failure, Host, HostAssignment, Options, StoredState, TaskSlots, Work, open_store};
 use crate::persist::settings::OperationOptions;
@@ -89,7 +88,7 @@ fn add_named_type<A: Actor>(
     let (silo, store) = if options.store.is_none() { silo.open_storage(open) } else { (silo, None) };
     options.store = options.store.or(store);
     options.interleaved = A::INTERLEAVED.iter().map(|name| Text::from(*name)).collect();
-    options.default_state = serde_json::to_vec(&A::State::default()).unwrap_or_default().into();
+    options.default_state = encode_state(&A::State::default(), b"").unwrap_or_default();
     let shared = Arc::new(Shared {
         new: Box::new(new),
         hasher: RandomState::new(),
@@ -158,16 +157,15 @@ impl<A: Actor> Shared<A> {
         &self,
         assignment: &RustAssignment,
         state: A::State,
-        unknown_fields: UnknownFields,
         before: Bytes,
     ) -> Option<Turn<A::State>> {
         Some(Turn {
             state,
-            unknown_fields,
             id: assignment.actor_id().clone(),
             caller: self.caller.get()?.clone(),
             door: Door::of(assignment),
             saves: Saves { before, is_unsure: false, error: None },
+            encode: encode_state::<A::State>,
             is_turn: is_turn::<A>,
             reminder: assignment.due_call().cloned(),
             operation: assignment.operation().cloned().map(Box::new),
@@ -200,13 +198,12 @@ struct Live<A: Actor> {
     actor: A,
     /// The state, also encoded.
     state: Mutex<Option<(A::State, Bytes)>>,
-    unknown_fields: UnknownFields,
 }
 
 impl<A: Actor> Live<A> {
     fn begin_turn(&self, shared: &Shared<A>, assignment: &RustAssignment) -> Option<Turn<A::State>> {
         let (state, encoded) = self.state.lock().expect("no panic while locked").take()?;
-        shared.turn(assignment, state, self.unknown_fields.clone(), encoded)
+        shared.turn(assignment, state, encoded)
     }
 
     fn keep(&self, state: A::State, encoded: Bytes) {
@@ -344,8 +341,8 @@ async fn granted<A: Actor>(
 ) -> Option<RustAssignment> {
     let mut turn = match assignment.is_loan().then(|| load(shared, &assignment, &live.actor)) {
         None => live.begin_turn(shared, &assignment)?,
-        Some(Ok((state, unknown_fields, before))) => {
-            shared.turn(&assignment, state, unknown_fields, before)?
+        Some(Ok((state, before))) => {
+            shared.turn(&assignment, state, before)?
         }
         Some(Err(error)) => return assignment.failed(|error| ticket.deny(error), Failure::refusal(error)),
     };
@@ -388,5 +385,5 @@ fn answer(mut request: Request, result: Result<Bytes>) {
 
 /// Reads a state with the type's schema; the default if there is none.
 fn decode<S: Default + serde::Serialize + serde::de::DeserializeOwned>(stored: Option<Bytes>) -> Result<S> {
-    stored.map_or_else(|| Ok(S::default()), |stored| crate::base::codec::decode_state(&stored))
+    stored.map_or_else(|| Ok(S::default()), |stored| decode_state(&stored))
 }

@@ -1,8 +1,10 @@
-//! JSON for the states, arguments and results of Rust actors.
+//! JSON for the states, arguments and results of Rust actors, and their [shapes](shaped).
 
 pub(crate) mod arguments;
 mod finite;
+pub(crate) mod outline;
 mod shape;
+pub(crate) mod unknown;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,12 +17,30 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use self::shape::Shape;
 
+/// The shape without facts.
+const BLANK: &[u8] = b"{}";
+
 /// The members of an object, as they were written.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
 
 /// Encodes a value as JSON. `what` names the value in the error.
 #[doc(hidden)]
 pub fn encode(what: &str, value: &impl Serialize) -> Result<Bytes> {
+    // Copied to shed the string's spare capacity.
+    Ok(Bytes::copy_from_slice(to_json(what, value)?.as_bytes()))
+}
+
+/// Like [`encode`], for a value that is read with [`read_strictly`].
+pub(crate) fn encode_shaped(what: &str, value: &impl Serialize) -> Result<Bytes> {
+    Ok(with_shape(to_json(what, value)?.as_bytes()))
+}
+
+/// Gives JSON that has objects a shape without facts, which tells readers that each member counts.
+fn with_shape(data: &[u8]) -> Bytes {
+    if has_objects(data) { shaped::join(BLANK, data) } else { Bytes::copy_from_slice(data) }
+}
+
+pub(crate) fn to_json(what: &str, value: &impl Serialize) -> Result<String> {
     let failed = |problem: &dyn std::fmt::Display| {
         Error::new(ErrorKind::HandlerFailed, format!("{what} cannot be encoded: {problem}"))
     };
@@ -29,16 +49,41 @@ pub fn encode(what: &str, value: &impl Serialize) -> Result<Bytes> {
     if encoded.contains("null") {
         finite::check(value).map_err(|problem| failed(&problem))?;
     }
-    // Copied to shed the string's spare capacity, which a state would otherwise hold for the life of its actor.
-    Ok(Bytes::copy_from_slice(encoded.as_bytes()))
+    Ok(encoded)
 }
 
-/// Encodes a state. Its default may have an infinity, as a minimum does before its first value.
-pub(crate) fn encode_state<S: Serialize + Default>(state: &S) -> Result<Bytes> {
-    encode("the state", state).or_else(|error| {
-        let encoded = serde_json::to_vec(state).ok().filter(|encoded| is_default_with_infinity::<S>(encoded));
+/// Encodes a state, with the unknown members of `before`, which this function or [`adopt_state`] has returned.
+pub(crate) fn encode_state<S>(state: &S, before: &[u8]) -> Result<Bytes>
+where
+    S: Serialize + DeserializeOwned + Default,
+{
+    let json = state_to_json(state)?;
+    if shaped::split(before).0.is_none_or(|shape| shape == BLANK) {
+        return Ok(with_shape(json.as_bytes()));
+    }
+    let known = state_to_json(&decode_state::<S>(before)?)?;
+    unknown::keep_unknown_members(before, known.as_bytes(), json.as_bytes())
+}
+
+/// Encodes a state that was just decoded from `stored`, with the members of that which its type ignores.
+///
+/// # Errors
+/// `HANDLER_FAILED` if a field was renamed.
+pub(crate) fn adopt_state<S>(state: &S, stored: &[u8]) -> Result<Bytes>
+where
+    S: Serialize + DeserializeOwned + Default,
+{
+    let json = state_to_json(state)?;
+    let can_read = |json: &str| decode_state::<S>(json.as_bytes()).is_ok();
+    unknown::keep(stored, json.as_bytes(), json.as_bytes(), Some(&can_read))
+}
+
+/// The default of a state may have an infinity, as a minimum does before its first value.
+fn state_to_json<S: Serialize + Default>(state: &S) -> Result<String> {
+    to_json("the state", state).or_else(|error| {
+        let encoded = serde_json::to_string(state).ok().filter(|json| is_default_with_infinity::<S>(json.as_bytes()));
         let is_default = finite::check(state) == finite::check(&S::default());
-        encoded.filter(|_| is_default).map(Bytes::from).ok_or(error)
+        encoded.filter(|_| is_default).ok_or(error)
     })
 }
 
@@ -65,7 +110,11 @@ pub(crate) fn read_strictly<T: DeserializeOwned>(value: &[u8]) -> serde_json::Re
         return read(value);
     }
     let (mut json, mut ignored) = (serde_json::Deserializer::from_slice(data), Vec::new());
-    let read = serde_ignored::deserialize(&mut json, |path| ignored.push(shape::steps_of(&path)))?;
+    let read = match serde_ignored::deserialize(&mut json, |path| ignored.push(shape::steps_of(&path))) {
+        // The library cannot follow a map whose keys are floats.
+        Err(error) if error.to_string().starts_with("non-string key") => return read(value),
+        read => read?,
+    };
     json.end()?;
     if !ignored.is_empty() {
         Shape::parse(shape)?.unwrap_or_default().check_ignored(data, &ignored)?;
@@ -86,20 +135,12 @@ pub fn decode<S: DeserializeOwned>(stored: &[u8]) -> Result<S> {
 
 /// Decodes a stored state. Fields that it lacks get their values from the default state.
 pub(crate) fn decode_state<S: Serialize + DeserializeOwned + Default>(stored: &[u8]) -> Result<S> {
-    with_defaults(stored).map(|(state, _)| state)
-}
-
-/// Like [`decode_state`], but also returns the JSON with the added fields.
-pub(crate) fn with_defaults<S>(stored: &[u8]) -> Result<(S, Cow<'_, [u8]>)>
-where
-    S: Serialize + DeserializeOwned + Default,
-{
     let stored = shaped::data(stored);
     let mut json = Cow::Borrowed(stored);
     loop {
         let error = match serde_json::from_slice(&json) {
-            Ok(state) => return Ok((state, json)),
-            Err(_) if is_default_with_infinity::<S>(stored) => return Ok((S::default(), json)),
+            Ok(state) => return Ok(state),
+            Err(_) if is_default_with_infinity::<S>(stored) => return Ok(S::default()),
             Err(error) => error,
         };
         let added = missing_field(&error).and_then(|name| {
@@ -178,10 +219,10 @@ mod tests {
 
     #[test]
     fn only_the_default_state_may_have_an_infinity() {
-        let encoded = encode_state(&Lowest::default()).unwrap();
+        let encoded = encode_state(&Lowest::default(), b"").unwrap();
         assert_eq!(decode_state::<Lowest>(&encoded).unwrap(), Lowest::default());
-        assert!(encode_state(&Lowest(f64::INFINITY, 1)).is_err());
-        assert!(encode_state(&Lowest(f64::NAN, 0)).is_err());
+        assert!(encode_state(&Lowest(f64::INFINITY, 1), b"").is_err());
+        assert!(encode_state(&Lowest(f64::NAN, 0), b"").is_err());
     }
 
     #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -57,6 +57,8 @@ pub use self::task_threads::{Occupant, TaskThreads};
 pub use self::worker_life::{WorkerLife, WorkerTasks};
 #[doc(hidden)]
 pub use self::worker_settings::WorkerSettings;
+#[doc(hidden)]
+pub use crate::base::codec::{arguments::arrange as arrange_arguments, unknown::keep_unknown_members};
 pub use crate::base::cron::Cron;
 pub use crate::engine::actors::following::{Follower, Start, StateListing};
 pub use crate::engine::actors::simulated_network::SimulatedNetwork;

@@ -42,8 +42,14 @@ pub struct Letter {
 impl Letter {
     /// Writes a letter with positional arguments, a tuple.
     pub fn new(to: impl Into<Actor>, method: impl Into<Text>, arguments: impl Serialize) -> Self {
+        Self::__with_names(to, method, &[], arguments)
+    }
+
+    /// The same with the names of the method's parameters.
+    #[doc(hidden)]
+    pub fn __with_names(to: impl Into<Actor>, method: impl Into<Text>, names: &[&str], arguments: impl Serialize) -> Self {
         Self {
-            arguments: encode_stored_arguments(&arguments),
+            arguments: encode_stored_arguments(names, &arguments),
             ..Self::encoded(to, method, Bytes::new(), JSON)
         }
     }
@@ -71,7 +77,7 @@ impl Letter {
 
     /// Writes a letter that starts a task by its name, with positional arguments, a tuple.
     pub fn task(name: impl Into<Text>, arguments: impl Serialize) -> Self {
-        Self { arguments: encode_stored_arguments(&arguments), ..Self::encoded_task(name, Bytes::new()) }
+        Self { arguments: encode_stored_arguments(&[], &arguments), ..Self::encoded_task(name, Bytes::new()) }
     }
 
     /// The same with arguments in JSON: an array, or an object with names.

@@ -89,7 +89,7 @@ impl Schedule {
     /// Sets the positional arguments of the method, a tuple.
     #[must_use]
     pub fn arguments(mut self, arguments: impl Serialize) -> Self {
-        self.arguments = encode_stored_arguments(&arguments);
+        self.arguments = encode_stored_arguments(&[], &arguments);
         self
     }
 

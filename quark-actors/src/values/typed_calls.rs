@@ -9,7 +9,8 @@ use quark_core::{Call, Caller, Error, ErrorKind, PartStream, Result, Text};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::base::codec::{encode, read};
+use crate::base::codec::arguments::with_names;
+use crate::base::codec::{read, to_json};
 
 /// The name of the encoding in the envelope.
 pub(crate) const JSON: &str = "json";
@@ -72,9 +73,9 @@ impl ActorRef {
         Self { retries: self.key.is_none(), ..self.clone() }
     }
 
-    fn prepare(&self, method: &str, arguments: &impl Serialize) -> Result<Call> {
+    fn prepare(&self, method: &str, names: &[&str], arguments: &impl Serialize) -> Result<Call> {
         let actor = (self.actor_type.clone(), self.id.clone());
-        let call = self.caller.call(actor, method, encode_arguments(arguments)?).encoding(JSON);
+        let call = self.caller.call(actor, method, encode_arguments(names, arguments)?).encoding(JSON);
         let call = self.key.iter().cloned().fold(call, Call::idempotency_key);
         Ok(if self.retries { call.retry() } else { call })
     }
@@ -84,7 +85,13 @@ impl ActorRef {
     /// # Errors
     /// Those of any call, and `HANDLER_FAILED` with the actor's message.
     pub async fn call<R: DeserializeOwned>(&self, method: &str, arguments: impl Serialize) -> Result<R> {
-        let mut call = self.prepare(method, &arguments)?;
+        self.__call_with_names(method, &[], arguments).await
+    }
+
+    /// The same with the names of the method's parameters.
+    #[doc(hidden)]
+    pub async fn __call_with_names<R: DeserializeOwned>(&self, method: &str, names: &[&str], arguments: impl Serialize) -> Result<R> {
+        let mut call = self.prepare(method, names, &arguments)?;
         if let Some(timeout) = self.timeout {
             call = call.timeout(timeout);
         }
@@ -101,7 +108,7 @@ impl ActorRef {
     /// `INVALID_ARGUMENT` if the arguments cannot be encoded, and immediate errors of the call. Later errors come with
     /// the first part.
     pub fn parts<T: DeserializeOwned>(&self, method: &str, arguments: impl Serialize) -> Result<Parts<T>> {
-        let mut call = self.prepare(method, &arguments)?;
+        let mut call = self.prepare(method, &[], &arguments)?;
         if let Some(timeout) = self.timeout {
             call = call.timeout(timeout);
         }
@@ -114,7 +121,7 @@ impl ActorRef {
     /// # Errors
     /// Those of [`Caller::notify`].
     pub async fn notify(&self, method: &str, arguments: impl Serialize) -> Result<()> {
-        let call = self.prepare(method, &arguments)?;
+        let call = self.prepare(method, &[], &arguments)?;
         call.one_way().await
     }
 }
@@ -156,8 +163,8 @@ impl<T: DeserializeOwned + 'static> Parts<T> {
 }
 
 /// Encodes the arguments of a message or a reminder, whose sender would never hear that they do not fit.
-pub(crate) fn encode_stored_arguments(arguments: &impl Serialize) -> Result<Bytes> {
-    let encoded = encode_arguments(arguments)?;
+pub(crate) fn encode_stored_arguments(names: &[&str], arguments: &impl Serialize) -> Result<Bytes> {
+    let encoded = encode_arguments(names, arguments)?;
     check_arguments(&encoded).map(|()| encoded)
 }
 
@@ -172,8 +179,8 @@ pub(crate) fn check_arguments(json: &[u8]) -> Result<()> {
 }
 
 /// Encodes the arguments of a call. The empty tuple, `null` in JSON, becomes an empty payload.
-fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
+fn encode_arguments(names: &[&str], arguments: &impl Serialize) -> Result<Bytes> {
     let invalid = |error: Error| Error::new(ErrorKind::InvalidArgument, error.message());
-    let encoded = encode("arguments", arguments).map_err(invalid)?;
-    Ok(if encoded == "null" { Bytes::new() } else { encoded })
+    let encoded = to_json("arguments", arguments).map_err(invalid)?;
+    Ok(if encoded == "null" { Bytes::new() } else { with_names(names, encoded.as_bytes()) })
 }

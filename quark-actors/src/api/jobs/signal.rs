@@ -6,7 +6,7 @@ use quark_core::{Error, ErrorKind, Result, shaped};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
-use crate::base::codec::encode;
+use crate::base::codec::encode_shaped;
 use crate::rules::workflows::{self, StepPath};
 use crate::storage::StoreOptions;
 
@@ -22,7 +22,7 @@ pub struct Signal {
 impl Signal {
     /// Writes a signal.
     pub fn new(name: impl Into<String>, value: impl Serialize) -> Self {
-        Self { name: name.into(), value: encode("value", &value), key: None }
+        Self { name: name.into(), value: encode_shaped("value", &value), key: None }
     }
 
     /// The same with a value in JSON.

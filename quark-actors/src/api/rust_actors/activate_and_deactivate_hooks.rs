@@ -6,13 +6,14 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use quark_core::Result;
-use serde_json::Value;
+use quark_core::shaped::data;
 
 use super::actor_trait::Actor;
 use super::method_errors::{MethodError, panicked, until_cancelled};
 use super::turn::Turn;
-use super::unknown_fields::UnknownFields;
 use super::{Live, RustAssignment, Shared};
+use crate::base::codec::adopt_state;
+use crate::base::codec::outline::unordered;
 use crate::host::{Failure, TurnChanges};
 use crate::rules::actors::EndReason;
 
@@ -24,12 +25,12 @@ pub(super) async fn activate<A: Actor>(
         Ok(actor) => actor,
         Err(panic) => return assignment.failed(drop, Failure::new(panicked(&*panic).into_inner(), true)),
     };
-    let (state, unknown, before) = match load(shared, &assignment, &actor) {
+    let (state, before) = match load(shared, &assignment, &actor) {
         Ok(loaded) => loaded,
         Err(error) => return assignment.failed(drop, Failure::new(error, true)),
     };
-    let is_fresh = has_fresh_default(shared, &assignment, &actor, &unknown, &before);
-    let (mut turn, scope) = (shared.turn(&assignment, state, unknown, before)?, assignment.take_scope()?);
+    let is_fresh = has_fresh_default(shared, &assignment, &actor, &before);
+    let (mut turn, scope) = (shared.turn(&assignment, state, before)?, assignment.take_scope()?);
     turn.saves.is_unsure = is_fresh;
     let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
     let ended = until_cancelled(&mut assignment, pin!(scope.wrap(start))).await;
@@ -38,7 +39,7 @@ pub(super) async fn activate<A: Actor>(
         Err(error) => return assignment.failed(drop, Failure::new(error, true)),
     };
     let state = Mutex::new(Some((turn.state, changed.clone().unwrap_or(turn.saves.before))));
-    let live = Live { actor, state, unknown_fields: turn.unknown_fields };
+    let live = Live { actor, state };
     assignment.started_with(Box::new(live), changed, turn.door.into_changes())
 }
 
@@ -52,7 +53,7 @@ pub(super) async fn deactivate<A: Actor>(
     if reason == EndReason::Failed {
         // The object may have the changes of a turn that could not be stored.
         match load(shared, &assignment, &live.actor) {
-            Ok(loaded) => (turn.state, turn.unknown_fields, turn.saves.before) = loaded,
+            Ok(loaded) => (turn.state, turn.saves.before) = loaded,
             Err(_) => return assignment.ended(None, TurnChanges::default()),
         }
     }
@@ -71,54 +72,32 @@ pub(super) async fn deactivate<A: Actor>(
     }
 }
 
-fn changed_state<S: Default + serde::Serialize + serde::de::DeserializeOwned>(
-    turn: &Turn<S>,
-) -> Result<Option<Bytes>> {
-    Ok(turn.saves.changed(turn.unknown_fields.encode(&turn.state)?))
+fn changed_state<S>(turn: &Turn<S>) -> Result<Option<Bytes>> {
+    Ok(turn.saves.changed(turn.encoded_state()?))
 }
 
-/// Reads the stored state. Returns it with its unknown fields, and as this program encodes it.
+/// Reads the stored state. Also returns it as this program encodes it, with its unknown members.
 pub(super) fn load<A: Actor>(
     shared: &Shared<A>,
     assignment: &RustAssignment,
     actor: &A,
-) -> Result<(A::State, UnknownFields, Bytes)> {
+) -> Result<(A::State, Bytes)> {
     let state = shared.read(actor, assignment.state())?;
     let stored = assignment.state().filter(|stored| stored.schema == shared.schema).map(|stored| stored.data);
-    let unknown = stored.as_ref().map(|stored| UnknownFields::of(stored, &state)).unwrap_or_default();
-    let encoded = unknown.encode(&state)?;
+    let encoded = adopt_state(&state, stored.as_deref().unwrap_or_default())?;
     // Equal bytes share their memory.
     let known = stored.unwrap_or_else(|| shared.default_state.clone());
-    Ok((state, unknown, if known == encoded { known } else { encoded }))
+    Ok((state, if known == encoded { known } else { encoded }))
 }
 
 /// Returns true if another activation would read a different state, because a default is a token or a time.
-fn has_fresh_default<A: Actor>(
-    shared: &Shared<A>,
-    assignment: &RustAssignment,
-    actor: &A,
-    unknown: &UnknownFields,
-    encoded: &Bytes,
-) -> bool {
+fn has_fresh_default<A: Actor>(shared: &Shared<A>, assignment: &RustAssignment, actor: &A, encoded: &Bytes) -> bool {
     let again = match assignment.state() {
         None => Ok(shared.default_state.clone()),
         // No field was added.
-        Some(stored) if stored.schema == shared.schema && stored.data.len() == encoded.len() => return false,
-        stored => shared.read(actor, stored).and_then(|state| unknown.encode(&state)),
+        Some(stored) if stored.schema == shared.schema && data(&stored.data).len() == data(encoded).len() => return false,
+        Some(_) => load(shared, assignment, actor).map(|(_, again)| again),
     };
-    let unordered = |encoded: &[u8]| crate::base::codec::read(encoded).ok().map(unordered);
+    let unordered = |encoded: &[u8]| unordered(&String::from_utf8_lossy(data(encoded)));
     again.is_ok_and(|again| again != *encoded && unordered(&again) != unordered(encoded))
-}
-
-/// Sorts all lists, because those of hash sets have a random order.
-fn unordered(value: Value) -> Value {
-    match value {
-        Value::Array(items) => {
-            let mut items: Vec<_> = items.into_iter().map(unordered).collect();
-            items.sort_by_cached_key(Value::to_string);
-            Value::Array(items)
-        }
-        Value::Object(fields) => fields.into_iter().map(|(name, value)| (name, unordered(value))).collect(),
-        other => other,
-    }
 }

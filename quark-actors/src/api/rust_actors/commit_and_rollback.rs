@@ -16,7 +16,7 @@ pub(super) fn end_turn<A: Actor>(
     ended: Result<Bytes, MethodError>,
     answer: impl FnOnce(Result<Bytes>) + Send + 'static,
 ) -> Option<RustAssignment> {
-    let encoded = turn.unknown_fields.encode(&turn.state);
+    let encoded = turn.encoded_state();
     let mut value = None;
     let (error, is_failure, encoded) = match (ended, encoded) {
         (Ok(reply), encoded) if turn.is_refused => {

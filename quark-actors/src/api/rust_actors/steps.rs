@@ -16,7 +16,7 @@ use super::job_steps::JobSteps;
 use super::job_wakers::{is_in_branch, uncounted};
 use super::method_errors::panicked;
 use super::turn::Turn;
-use crate::base::codec::{encode, read_strictly};
+use crate::base::codec::{encode_shaped, read, read_strictly};
 use crate::host::{self, Command, IfPast, Next, Report, StepKind, StepPlan, Steps};
 use crate::values::letter::Letter;
 use crate::values::limit::Limit;
@@ -291,9 +291,9 @@ impl Drop for OpenStep {
 
 /// Encodes a result that must come back as it is.
 fn stored<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes> {
-    let checked = encode("the result", value).and_then(|encoded| {
+    let checked = encode_shaped("the result", value).and_then(|encoded| {
         let unreadable = |error| Error::from(format!("the result could not be read again: {error}"));
-        serde_json::from_slice::<T>(&encoded).map(|_| encoded).map_err(unreadable)
+        read::<T>(&encoded).map(|_| encoded).map_err(unreadable)
     });
     checked.map_err(|error| error.with_retry_advice(RetryAdvice::Never))
 }

@@ -7,7 +7,6 @@ use quark_core::{Caller, Delivered, Error, Result, Text};
 use serde::Serialize;
 
 use super::method_errors::is_err;
-use super::unknown_fields::UnknownFields;
 use crate::host::{Command, Door, DueCall, Then};
 use crate::persist::turn_changes::Timer;
 use crate::rules::runs::{Operation, OperationKind};
@@ -17,11 +16,12 @@ use crate::values::reminder::Schedule;
 /// fails.
 pub struct Turn<S> {
     pub(crate) state: S,
-    pub(crate) unknown_fields: UnknownFields,
     pub(crate) id: Text,
     pub(crate) caller: Caller,
     pub(crate) door: Door,
     pub(crate) saves: Saves,
+    /// Encodes the state, with the unknown members of the last one.
+    pub(crate) encode: fn(&S, &[u8]) -> Result<Bytes>,
     /// Returns true for a method that timers and reminders can call.
     pub(crate) is_turn: fn(&str) -> bool,
     pub(crate) reminder: Option<DueCall>,
@@ -48,6 +48,10 @@ impl Saves {
 }
 
 impl<S> Turn<S> {
+    pub(super) fn encoded_state(&self) -> Result<Bytes> {
+        (self.encode)(&self.state, &self.saves.before)
+    }
+
     /// Returns the actor's id.
     #[must_use]
     pub fn id(&self) -> &str {
@@ -69,7 +73,7 @@ impl<S> Turn<S> {
     where
         S: Serialize,
     {
-        let state = self.unknown_fields.add_to(crate::base::codec::encode("the state", &self.state)?)?;
+        let state = self.encoded_state()?;
         let changed = self.saves.changed(state.clone());
         // Stays set if this future is dropped.
         let was_unsure = std::mem::replace(&mut self.saves.is_unsure, true);

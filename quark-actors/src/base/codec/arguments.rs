@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quark_core::shaped;
 use serde_json::value::RawValue;
 
@@ -13,9 +14,24 @@ use super::shape::Shape;
 /// The arguments stay text until their types are known, because `Value` would round integers of 128 bits.
 type Named<'a> = BTreeMap<String, &'a RawValue>;
 
+/// Gives positional arguments in JSON the shape with the names of their parameters, which may be unknown.
+pub(crate) fn with_names(names: &[&str], json: &[u8]) -> Bytes {
+    if names.is_empty() {
+        return super::with_shape(json);
+    }
+    let mut shape = Vec::with_capacity(64);
+    for (at, name) in names.iter().enumerate() {
+        // The names are identifiers, which need no escapes.
+        shape.extend_from_slice(if at == 0 { br#"{"names":[""# } else { br#"",""# });
+        shape.extend_from_slice(name.as_bytes());
+    }
+    shape.extend_from_slice(br#""]}"#);
+    shaped::join(&shape, json)
+}
+
 /// Returns true if a shape has no names, or just those of these parameters. It parses nothing, and may miss such a shape.
 pub(crate) fn is_in_order(shape: Option<&[u8]>, parameters: &[&str]) -> bool {
-    let Some(shape) = shape.filter(|shape| *shape != b"{}") else { return true };
+    let Some(shape) = shape.filter(|shape| *shape != super::BLANK) else { return true };
     let names = shape.strip_prefix(br#"{"names":[""#).and_then(|rest| rest.strip_suffix(br#""]}"#));
     names.is_some_and(|names| {
         names.split(|byte| *byte == b'"').step_by(2).eq(parameters.iter().map(|name| name.as_bytes()))
@@ -26,7 +42,7 @@ pub(crate) fn is_in_order(shape: Option<&[u8]>, parameters: &[&str]) -> bool {
 ///
 /// # Errors
 /// Why the arguments do not fit.
-pub(crate) fn arrange<'a>(
+pub fn arrange<'a>(
     parameters: &[&str],
     payload: &'a [u8],
 ) -> Result<Vec<Option<&'a RawValue>>, String> {

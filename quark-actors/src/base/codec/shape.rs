@@ -16,6 +16,7 @@ pub(super) const NOTE: &str = "$quark";
 pub(super) struct Shape {
     pub(super) names: Vec<Option<String>>,
     defaults: BTreeMap<String, Value>,
+    pub(super) carried: Vec<String>,
     pub(super) forced: bool,
     pub(super) unfit: Option<String>,
 }
