@@ -42,6 +42,7 @@
  * - Logging, health, versions and tests
  * - Handlers, callbacks and event loops
  * - The cluster: silos, placement and ownership
+ * - Shapes, for typed bindings
  * - Envelopes, and membership and transport without a silo
  *
  * ## Ownership
@@ -381,6 +382,12 @@ typedef struct {
 quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
                                                     const char *actor_type,
                                                     quark_bytes_view_t state);
+
+/**
+ * Has an actor type or a task get its values with their shapes, as a typed binding needs them. Such a value is `0xC1 quark`, a JSON
+ * object with facts such as the names of arguments, `0xC1`, and its encoding. Others have no shape.
+ */
+quark_status_t quark_config_set_actor_shapes(quark_config_t *config, const char *actor_type);
 
 /**
  * Describes a method, for `quark actors` and other tools. `signature` is free text such as `(item, quantity)`.
@@ -4576,6 +4583,31 @@ double quark_ring_moves_share(const quark_ring_moves_t *moves, size_t index);
  * Frees moves. NULL is allowed.
  */
 void quark_ring_moves_free(quark_ring_moves_t *moves);
+
+/* ==== Shapes, for typed bindings ================================================================================== */
+
+/**
+ * Gives the arguments of a call in JSON, with or without a shape, to their parameters. `parameters` is a JSON array of the names,
+ * of which any may be empty. `arranged` gets an array with `[argument]` or `[]` for each. `QUARK_INVALID_ARGUMENT` if they do not fit.
+ *
+ * Free `arranged` with `quark_bytes_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_arrange_arguments(quark_bytes_view_t given,
+                                       const char *parameters,
+                                       quark_bytes_t **arranged,
+                                       quark_error_t **error);
+
+/**
+ * Adds to the JSON of a `state` the members of the `stored` one that the program does not know. `known` is the JSON that the program
+ * writes for `stored`. `whole` gets the state to store, with its shape. `QUARK_HANDLER_FAILED` if a field of `stored` was renamed.
+ *
+ * Free `whole` with `quark_bytes_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_keep_unknown_members(quark_bytes_view_t stored,
+                                          quark_bytes_view_t known,
+                                          quark_bytes_view_t state,
+                                          quark_bytes_t **whole,
+                                          quark_error_t **error);
 
 /* ==== Envelopes, and membership and transport without a silo ======================================================= */
 

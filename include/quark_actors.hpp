@@ -103,6 +103,7 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     detail::let_go(user_data);
     quark_config_set_actor(to, type, &functions, user_data, detail::destroy<Functions>);
     quark_config_set_actor_encoding(to, type, Encoding::name, options.schema);
+    if (detail::Shapes<Encoding>::are_used) quark_config_set_actor_shapes(to, type);
     const auto set_time = [&](auto *setter, const char *name, const Timeout &time) {
         if (!time) return;
         if (time->count() < 1) config.refuse(detail::invalid(name, std::to_string(time->count()) + "ms", "must be more than 0"));

@@ -20,8 +20,8 @@
 /// | nlohmann::json, nlohmann::ordered_json | anything |
 /// | any other type with to_json() and from_json() | what these make of it. This needs exceptions |
 ///
-/// Missing fields keep their defaults, unless they are required(). If an object lacks a field and has an unknown one, as after a
-/// renaming, the log has a warning. Unknown top-level fields of a state are preserved.
+/// Missing fields keep their defaults, unless they are required(). Arguments, signals and the results of steps do not fit a struct
+/// that lacks one of their fields. A state keeps such fields, and cannot be read if one of them seems to have been renamed.
 #ifndef QUARK_JSON_HPP
 #define QUARK_JSON_HPP
 
@@ -29,9 +29,9 @@
 #include <filesystem>
 #include <limits>
 #include <nlohmann/json.hpp>
-#include <unordered_map>
 
 #include "quark_actors.hpp"
+#include "quark_actors/json_builder.hpp"
 #include "quark_actors/time_text.hpp"
 
 namespace quark {
@@ -57,13 +57,13 @@ constexpr std::tuple<Fields...> fields(Fields... listed) { return {listed...}; }
 
 namespace detail::json {
 
-using Value = nlohmann::ordered_json;
-
 /// The first conversion error: the path of the value, and the reason.
 struct Problem {
     std::string where, why;
-    /// The first sign of a renamed field, in a value that is read nevertheless.
-    std::string warning = {};
+    /// The shape of a value in which each member counts; nullptr if unknown ones are ignored.
+    const Value *shape = nullptr;
+    /// A member may have been ignored.
+    bool has_ignored = false;
 
     bool at(const std::string &outer) { return where.insert(0, outer), false; }
     bool is(std::string reason) { return why = std::move(reason), false; }
@@ -74,10 +74,12 @@ struct Problem {
         return is("must be " + std::string(wanted) + ", not " + (got.is_structured() ? "an " + std::string(got.type_name()) : shown));
     }
     Error error() const { return Error(QUARK_INVALID_ARGUMENT, where.empty() ? why : where + ": " + why); }
-    /// Ends a successful read.
-    Result<void> finish() const {
-        if (!warning.empty()) quark_warn_once(warning.c_str());
-        return {};
+    /// Returns whether nothing is lost without a member that its struct lacks.
+    bool may_ignore(const std::string &name, const Value &value) {
+        has_ignored = true;
+        if (shape == nullptr || value.is_null() || name == "$quark" || shape->contains("forced")) return true;
+        const auto defaults = shape->find("defaults");
+        return defaults != shape->end() && defaults->contains(name) && nlohmann::json((*defaults)[name]) == nlohmann::json(value);
     }
 };
 
@@ -184,95 +186,6 @@ inline bool is_utf8(std::string_view text) {
     return true;
 }
 
-/// Adds a member whose name is new. The library would first compare the name with all others.
-inline Value &append(Value &object, std::string name) {
-    Value::object_t::Container &members = object.get_ref<Value::object_t &>();
-    return members.emplace_back(std::move(name), nullptr).second;
-}
-
-/// Returns an empty object with room for its members, which would be copied if it had to grow.
-inline Value object_for(std::size_t count) {
-    Value object = Value::object();
-    object.get_ref<Value::object_t &>().reserve(count);
-    return object;
-}
-
-/// Builds a value from the parser's events, in linear time. The library's own builder needs quadratic time for objects.
-class Builder {
-public:
-    explicit Builder(Value &result) : result_(result) {}
-
-    bool is_too_deep() const { return open_.size() > max_depth; }
-
-    bool null() { return add(nullptr); }
-    bool boolean(bool value) { return add(value); }
-    bool number_integer(Value::number_integer_t value) { return add(value); }
-    bool number_unsigned(Value::number_unsigned_t value) { return add(value); }
-    bool number_float(Value::number_float_t value, const std::string &) { return add(value); }
-    bool string(std::string &value) { return add(std::move(value)); }
-    bool binary(Value::binary_t &) { return false; }
-    bool key(std::string &name) { return open_.back().names.push_back(std::move(name)), true; }
-    bool start_array(std::size_t) { return open_.emplace_back(), !is_too_deep(); }
-    bool start_object(std::size_t size) { return start_array(size); }
-    bool end_array() { return close(std::move(open_.back().items)); }
-    bool end_object() {
-        Open &open = open_.back();
-        Value object = object_for(open.names.size());
-        std::unordered_map<std::string_view, Value *> seen;
-        for (std::size_t i = 0; i < open.names.size(); ++i) {
-            // Of members with the same name, the last one counts.
-            if (open.names.size() <= 16) {
-                object[open.names[i]] = std::move(open.items[i]);
-            } else {
-                Value *&member = seen[open.names[i]];
-                if (member == nullptr) member = &append(object, open.names[i]);
-                *member = std::move(open.items[i]);
-            }
-        }
-        return close(std::move(object));
-    }
-    template <class Exception>
-    bool parse_error(std::size_t, const std::string &, const Exception &) { return false; }
-
-private:
-    /// Values are copied and freed recursively.
-    static constexpr std::size_t max_depth = 500;
-
-    struct Open {
-        std::vector<std::string> names;
-        Value::array_t items;
-    };
-
-    bool add(Value value) { return (open_.empty() ? result_ : open_.back().items.emplace_back()) = std::move(value), true; }
-    bool close(Value value) { return open_.pop_back(), add(std::move(value)); }
-
-    Value &result_;
-    std::vector<Open> open_;
-};
-
-inline constexpr char open_object = '{', close_object = '}', open_array = '[', close_array = ']';
-
-/// Calls `visit(name, value)` with the text of each member of a valid JSON object.
-template <class F>
-void each_member(std::string_view object, F visit) {
-    std::size_t depth = 0, begin = 0, colon = 0;
-    for (std::size_t at = 0; at < object.size(); ++at) {
-        const char sign = object[at];
-        if (sign == '"') {
-            while (object[++at] != '"') at += object[at] == '\\';
-        } else if (sign == open_object || sign == open_array) {
-            if (depth++ == 0) begin = at + 1;
-        } else if (depth == 1 && sign == ':') {
-            colon = at;
-        } else if (depth == 1 && (sign == ',' || sign == close_object)) {
-            if (colon > begin) visit(object.substr(begin, colon - begin), object.substr(colon + 1, at - colon - 1));
-            begin = at + 1;
-        } else if (sign == close_object || sign == close_array) {
-            --depth;
-        }
-    }
-}
-
 template <class T, class Reader>
 bool read(const Value &from, T &to, Reader &reader);
 template <class T>
@@ -376,32 +289,24 @@ bool read_tuple(const Value &from, T &to, Reader &reader) {
     return std::apply([&](auto &...held) { return (one(held) && ...); }, to);
 }
 
-/// Notes a warning if an object that lacks a field has a member which is none of the `known`.
-inline void suspect_renaming(const Value &object, std::string_view lacked, std::initializer_list<std::string_view> known, Problem &problem) {
-    for (const auto &member : object.items()) {
-        if (!problem.warning.empty() || std::find(known.begin(), known.end(), member.key()) != known.end()) continue;
-        const std::string unknown = Value(member.key().substr(0, 60)).dump(-1, ' ', true, Value::error_handler_t::replace);
-        problem.warning = "a value lacks the field \"" + std::string(lacked) + "\", which keeps its default, and has the unknown field " + unknown +
-                          "; if that was renamed, keep the old name in fields(), or mark the field as required()";
-    }
-}
-
 template <class T, class Reader>
 bool read_fields(const Value &from, T &to, Reader &reader) {
     if (!from.is_object()) return reader.wants("an object", from);
-    std::string_view lacked;
+    std::size_t taken = 0;
     const auto one = [&](const auto &field) {
         const auto found = from.find(std::string(field.name));
-        if (found == from.end() && !IsOptional<std::decay_t<decltype(to.*field.member)>>::value) lacked = field.name;
-        const bool is_read = found != from.end() ? read(*found, to.*field.member, reader) : !field.is_required || reader.is("is missing");
+        const bool is_read = found != from.end() ? (++taken, read(*found, to.*field.member, reader)) : !field.is_required || reader.is("is missing");
         return is_read || reader.at("." + std::string(field.name));
     };
-    const auto all = [&](const auto &...fields) {
-        if (!(one(fields) && ...)) return false;
-        if (!lacked.empty()) suspect_renaming(from, lacked, {fields.name...}, reader);
-        return true;
-    };
-    return std::apply(all, T::fields());
+    if (!std::apply([&](const auto &...fields) { return (one(fields) && ...); }, T::fields())) return false;
+    if (taken == from.size()) return true;
+    for (const auto &member : from.items()) {
+        const bool is_known = std::apply([&](const auto &...fields) { return ((fields.name == member.key()) || ...); }, T::fields());
+        if (!is_known && !reader.may_ignore(member.key(), member.value())) {
+            return reader.is("is no field of the struct; list it in fields()"), reader.at("." + member.key());
+        }
+    }
+    return true;
 }
 
 template <class Rep, class Period>
@@ -425,7 +330,9 @@ bool read_variant(const Value &from, std::variant<T...> &to, Reader &reader, std
     const auto fits = [&](auto &held, bool is_exact) {
         Reader ignored = reader;
         Value again;
-        return read(from, held, ignored) && (!is_exact || (write(held, again, ignored) && nlohmann::json(again).dump() == nlohmann::json(from).dump()));
+        if (!read(from, held, ignored)) return false;
+        reader.has_ignored |= ignored.has_ignored;
+        return !is_exact || (write(held, again, ignored) && nlohmann::json(again).dump() == nlohmann::json(from).dump());
     };
     return (fits(to.template emplace<Place>(), true) || ...) || (fits(to.template emplace<Place>(), false) || ...) ||
            reader.wants("an alternative of the variant", from);
@@ -472,6 +379,7 @@ bool read(const Value &from, T &to, Reader &reader) {
         // The program's from_json() may leave views of its source in the value.
         return through_library<T>([&](auto json) { reader.keep(decltype(json)(from)).get_to(to); }, reader);
     } else {
+        reader.has_ignored = true;
         return through_library<T>([&](auto json) { decltype(json)(from).get_to(to); }, reader);
     }
 }
@@ -669,8 +577,12 @@ struct Json {
     static constexpr const char *name = "json";
     using Value = detail::json::Value;
     static constexpr const char *nothing = "null";
-    /// The fields of a stored state that this program does not know, each as its JSON text, so that no number is rounded.
-    using Rest = Value;
+    /// Keeps the members of a stored state that this program does not know. It follows each encoding of the state, so that the
+    /// members of a removed value do not pass to a later one.
+    struct Rest {
+        /// The last state with and without such members; empty if it has none.
+        mutable std::string whole, known;
+    };
 
     /// Writes a letter for an actor whose class this program lacks, as for one in Python: `Json::letter("Mailer", "ann", "send", subject, 3)`.
     template <class... Given>
@@ -688,10 +600,8 @@ struct Json {
 
     template <class T>
     static Result<void> decode(BytesView bytes, T &value) {
-        Value json;
-        if (Result<void> parsed = parse(bytes, json); !parsed) return parsed;
         detail::json::Problem problem;
-        return detail::json::read(json, value, problem) ? problem.finish() : problem.error();
+        return read(bytes, value, problem, false);
     }
 
     template <class T>
@@ -700,33 +610,23 @@ struct Json {
         detail::json::Problem problem;
         if (!detail::json::write(state, json, problem)) return problem.at("the state"), Error(QUARK_HANDLER_FAILED, problem.error().message());
         std::string text = json.dump();
-        if (!rest.is_object() || !json.is_object()) return text;
-        text.pop_back();
-        for (const auto &[key, value] : rest.items()) {
-            text += (text.size() > 1 ? "," : "") + Value(key).dump() + ':' + (value.is_string() ? value.template get<std::string>() : value.dump());
-        }
-        return text + detail::json::close_object;
+        if (rest.whole.empty()) return detail::Shaped::around(std::move(text));
+        if (text == rest.known) return rest.whole;
+        return keep(rest.whole, rest.known, text, rest);
     }
     static Result<std::string> encode_state(const NoState &, const Rest &) { return std::string("null"); }
 
     template <class T>
     static Result<void> decode_state(BytesView bytes, T &state, Rest &rest) {
-        Value json;
-        if (Result<void> parsed = parse(bytes, json); !parsed) return parsed;
         detail::json::Problem problem;
-        if (!detail::json::read(json, state, problem)) {
-            return Error(QUARK_HANDLER_FAILED, "the stored state cannot be read: " + problem.error().message());
+        if (Result<void> taken = read(bytes, state, problem, false); !taken) {
+            return Error(QUARK_HANDLER_FAILED, "the stored state cannot be read: " + taken.error().message());
         }
-        if constexpr (detail::json::HasFields<T>::value) {
-            std::apply([&](const auto &...fields) { (json.erase(std::string(fields.name)), ...); }, T::fields());
-            rest = Value();
-            if (json.empty()) return problem.finish();
-            detail::json::each_member(bytes.str(), [&](std::string_view quoted, std::string_view value) {
-                const std::string key = Value::parse(quoted, nullptr, false).template get<std::string>();
-                if (json.contains(key)) rest[key] = std::string(value);
-            });
-        }
-        return problem.finish();
+        rest = Rest();
+        if (!problem.has_ignored) return {};
+        const Result<std::string> known = encode(state);
+        const Result<std::string> whole = known ? keep(bytes, *known, *known, rest) : known;
+        return whole ? Result<void>() : whole.error();
     }
     static Result<void> decode_state(BytesView, NoState &, Rest &) { return {}; }
 
@@ -734,16 +634,8 @@ struct Json {
     /// apply.
     template <class... T>
     static Result<std::string> encode_arguments(const std::tuple<T...> &arguments) {
-        if constexpr (sizeof...(T) == 0) {
-            return std::string();
-        } else {
-            Value json;
-            detail::json::Problem problem;
-            if (!detail::json::write(arguments, json, problem)) return problem.at("argument "), problem.error();
-            constexpr std::array<bool, sizeof...(T)> is_optional = {detail::json::IsOptional<T>::value...};
-            while (!json.empty() && json.back().is_null() && is_optional[json.size() - 1]) json.erase(json.size() - 1);
-            return json.dump();
-        }
+        std::size_t count = 0;
+        return write_arguments(arguments, count);
     }
 
     template <class... T>
@@ -758,44 +650,88 @@ struct Json {
     }
 
 private:
+    friend struct detail::Shapes<Json>;
+
+    template <class T>
+    static Result<void> read(BytesView bytes, T &value, detail::json::Problem &problem, bool is_strict) {
+        const detail::Shaped given = detail::Shaped::of(bytes.text());
+        Value json, shape;
+        if (Result<void> parsed = parse(given.data, json); !parsed) return parsed;
+        if (is_strict || json.is_null()) {
+            if (Result<void> parsed = parse(given.shape, shape); !parsed) return parsed;
+        }
+        if (shape.contains("unfit") && shape["unfit"].is_string()) return Error(QUARK_INVALID_ARGUMENT, shape["unfit"].template get<std::string>());
+        problem.shape = is_strict && !given.shape.empty() ? &shape : nullptr;
+        const bool is_read = detail::json::read(json, value, problem);
+        problem.shape = nullptr;
+        return is_read ? Result<void>() : problem.error();
+    }
+
+    /// Returns a state with the unknown members of `stored`, and notes it in `rest`.
+    static Result<std::string> keep(BytesView stored, BytesView known, const std::string &state, const Rest &rest) {
+        const auto add = [&](auto **whole, auto **error) { return quark_keep_unknown_members(stored.get(), known.get(), BytesView(state).get(), whole, error); };
+        const Result<Bytes> kept = detail::made<quark_bytes_t>(add, [](quark_bytes_t *whole) { return Bytes(whole); });
+        if (!kept) return kept.error();
+        std::string whole = kept->str();
+        const bool has_unknown = detail::Shaped::of(whole).data != state;
+        rest.whole = has_unknown ? whole : std::string(), rest.known = has_unknown ? state : std::string();
+        return whole;
+    }
+
+    /// `count` gets the number of the arguments that are written.
+    template <class... T>
+    static Result<std::string> write_arguments([[maybe_unused]] const std::tuple<T...> &arguments, [[maybe_unused]] std::size_t &count) {
+        if constexpr (sizeof...(T) == 0) {
+            return std::string();
+        } else {
+            Value json;
+            detail::json::Problem problem;
+            if (!detail::json::write(arguments, json, problem)) return problem.at("argument "), problem.error();
+            constexpr std::array<bool, sizeof...(T)> is_optional = {detail::json::IsOptional<T>::value...};
+            while (!json.empty() && json.back().is_null() && is_optional[json.size() - 1]) json.erase(json.size() - 1);
+            return count = json.size(), json.dump();
+        }
+    }
+
+    /// Returns the names of `count` parameters as an array. Those that are not `known` are empty.
+    static std::string list_of(const std::string_view *names, std::size_t known, std::size_t count) {
+        std::string list = "[";
+        for (std::size_t at = 0; at < count; ++at) {
+            const std::string_view name = at < known ? names[at] : std::string_view();
+            if (at > 0) list += ',';
+            name.find_first_of("\"\\") == name.npos ? list.append("\"").append(name).append("\"") : list.append(Value(std::string(name)).dump());
+        }
+        return list += ']';
+    }
+
+    /// Returns the shape of arguments for the first `count` of these parameters.
+    static std::string shape_of(const std::string_view *names, std::size_t count) { return R"({"names":)" + list_of(names, count, count) + "}"; }
+
     template <class... T, class Reader>
     static Result<void> read_arguments(BytesView bytes, std::tuple<T...> &arguments, const std::string_view *names, std::size_t known, Reader reader) {
-        Value json, named;
-        if (Result<void> parsed = parse(bytes, json); !parsed) return parsed;
-        if (json.is_object()) {
-            named = std::move(json);
-            json = named.value("", Value::array());
-            named.erase("");
+        const detail::Shaped given = detail::Shaped::of(bytes.text());
+        Value json, shape;
+        if (Result<void> parsed = parse(given.data, json); !parsed) return parsed;
+        const bool has_facts = given.shape.size() > detail::Shaped::blank.size() && given.shape != shape_of(names, std::min(known, json.size()));
+        const bool is_in_order = !has_facts && (json.is_null() || (json.is_array() && json.size() <= sizeof...(T)));
+        if (!is_in_order) {
+            const std::string parameters = list_of(names, known, sizeof...(T));
+            const auto arrange = [&](auto **arranged, auto **error) { return quark_arrange_arguments(bytes.get(), parameters.c_str(), arranged, error); };
+            const Result<Bytes> arranged = detail::made<quark_bytes_t>(arrange, [](quark_bytes_t *all) { return Bytes(all); });
+            if (!arranged) return arranged.error();
+            if (Result<void> parsed = parse(arranged->view(), json); !parsed) return parsed;
+            if (Result<void> parsed = parse(given.shape, shape); !parsed) return parsed;
         }
-        if (json.is_null()) json = Value::array();
-        if (!json.is_array()) return Error(QUARK_INVALID_ARGUMENT, "the arguments must be an array or an object");
-        constexpr std::size_t count = sizeof...(T);
-        if (json.size() > count) {
-            return Error(QUARK_INVALID_ARGUMENT, "takes " + std::to_string(count) + " arguments, not " + std::to_string(json.size()));
-        }
+        if (!given.shape.empty()) reader.shape = &shape;
         std::size_t at = 0;
-        const auto take = [&](auto &argument) {
+        [[maybe_unused]] const auto take = [&](auto &argument) {
             const std::size_t i = at++;
-            const std::string own(i < known ? names[i] : std::string_view());
-            const std::string shown = own.empty() ? "argument " + std::to_string(i + 1) : own;
-            const auto by_name = own.empty() ? named.end() : named.find(own);
-            if (i < json.size()) {
-                if (by_name != named.end()) return reader.is("is given twice"), reader.at(shown);
-                return detail::json::read(json[i], argument, reader) || reader.at(shown);
-            }
-            if (by_name != named.end()) {
-                const bool is_read = detail::json::read(*by_name, argument, reader);
-                named.erase(own);
-                return is_read || reader.at(shown);
-            }
-            return detail::json::IsOptional<std::decay_t<decltype(argument)>>::value || (reader.is("is missing"), reader.at(shown));
+            const bool is_given = i < json.size() && (is_in_order || !json[i].empty());
+            const bool is_optional = detail::json::IsOptional<std::decay_t<decltype(argument)>>::value;
+            if (is_given ? detail::json::read(is_in_order ? json[i] : json[i][0], argument, reader) : is_optional || reader.is("is missing")) return true;
+            return reader.at(i < known && !names[i].empty() ? std::string(names[i]) : "argument " + std::to_string(i + 1));
         };
-        const bool is_taken = std::apply([&](auto &...each) { return (take(each) && ...); }, arguments);
-        if (!is_taken) return reader.error();
-        if (named.is_object() && !named.empty()) {
-            return Error(QUARK_INVALID_ARGUMENT, "has no parameter " + named.begin().key() + (known == 0 ? "; it takes positions only" : ""));
-        }
-        return reader.finish();
+        return std::apply([&](auto &...each) { return (take(each) && ...); }, arguments) ? Result<void>() : reader.error();
     }
 
     static Result<void> parse(BytesView bytes, Value &json) {
@@ -805,6 +741,31 @@ private:
         return Error(QUARK_INVALID_ARGUMENT, builder.is_too_deep() ? "the payload is nested too deeply" : "the payload is not JSON");
     }
 };
+
+namespace detail {
+
+template <>
+struct Shapes<Json> {
+    static constexpr bool are_used = true;
+
+    static Result<std::string> around(Result<std::string> json) { return json ? Result<std::string>(Shaped::around(*std::move(json))) : json; }
+
+    template <class Parameters>
+    static Result<std::string> encode_arguments(const Parameters &arguments, const std::string_view *names, std::size_t known) {
+        std::size_t count = 0;
+        Result<std::string> json = Json::write_arguments(arguments, count);
+        if (!json || count == 0 || known == 0) return around(std::move(json));
+        return Shaped{Json::shape_of(names, std::min(known, count)), *json}.joined();
+    }
+
+    template <class T>
+    static Result<void> decode_strictly(BytesView bytes, T &value) {
+        json::Problem problem;
+        return Json::read(bytes, value, problem, true);
+    }
+};
+
+}  // namespace detail
 
 /// Returns the error with which a method refuses for a reason that callers can read: `throw quark::refusal(OutOfStock{2})`.
 /// The struct has a `type_name` and, unless it is empty, `fields()`. Callers in Python get the `quark.ActorError` of that name.

@@ -349,7 +349,7 @@ protected:
     /// The same at the times of a Schedule: `remind(&Billing::close, quark::Schedule::cron("0 3 * * *", "Europe/Berlin"))`.
     template <class... Given>
     void remind(std::string_view method, const Schedule &schedule, Given &&...arguments) {
-        remind_encoded(method, schedule, Encoding::encode_arguments(std::tuple<std::decay_t<Given>...>(arguments...)));
+        remind_encoded(method, schedule, detail::Shapes<Encoding>::encode_arguments(std::tuple<std::decay_t<Given>...>(arguments...), nullptr, 0));
     }
     template <class A, class F, class... Given>
     void remind(F A::*method, const Schedule &schedule, Given &&...arguments) {
@@ -383,7 +383,7 @@ private:
     void remind_listed(M method, const Schedule &schedule, Given &&...arguments) {
         const Result<std::string_view> listed = detail::name_of<A>(method);
         if (!listed) return keep_problem(listed.error());
-        remind_encoded(*listed, schedule, detail::encode_call<Encoding, M>(std::forward<Given>(arguments)...));
+        remind_encoded(*listed, schedule, detail::encode_call<A>(method, std::forward<Given>(arguments)...));
     }
 
     void remind_encoded(std::string_view method, const Schedule &schedule, const Result<std::string> &arguments) {
@@ -424,7 +424,8 @@ private:
         std::uint32_t schema = 0;
         if (!quark_turn_state(turn, &stored, &schema)) return {};
         if (schema == actor_kind_->schema) return Encoding::decode_state(stored, state, rest);
-        std::optional<State> upgraded = upgrade(schema, stored);
+        const BytesView bytes(stored);
+        std::optional<State> upgraded = upgrade(schema, detail::Shapes<Encoding>::are_used ? BytesView(detail::Shaped::of(bytes.text()).data) : bytes);
         if (!upgraded) {
             return Error(QUARK_HANDLER_FAILED, "the stored state has the schema " + std::to_string(schema) + ", the type has " +
                                                    std::to_string(actor_kind_->schema) + ", and upgrade() does not convert it");

@@ -35,7 +35,7 @@ Letter letter_by_name(std::string_view actor_type, std::string_view actor_id, st
         if (!one) return Post::spoilt(std::string(actor_type).c_str(), one.error());
         list += (list.empty() ? "" : ",") + *one;
     }
-    return Letter(actor_type, actor_id, method, '[' + list + ']');
+    return Letter(actor_type, actor_id, method, *Shapes<Encoding>::around('[' + list + ']'));
 }
 
 }  // namespace detail
@@ -148,7 +148,7 @@ public:
     /// key that is not empty. Needs quark_json.hpp.
     template <class T = bool, class Encoding = Json>
     Result<void> try_signal(const std::string &id, const std::string &name, const T &value = true, const std::string &idempotency_key = "") const {
-        const Result<std::string> json = detail::encode_argument<Encoding>(value);
+        const Result<std::string> json = detail::Shapes<Encoding>::around(detail::encode_argument<Encoding>(value));
         if (!json) return json.error();
         const char *const key = idempotency_key.empty() ? nullptr : idempotency_key.c_str();
         return checked([&](auto **error) { return quark_jobs_signal_with_key(jobs_.get(), id.c_str(), name.c_str(), BytesView(*json).get(), key, error); });
@@ -157,7 +157,7 @@ public:
     /// The same for the oldest job of a task and an id that has not ended. Returns false if there is none.
     template <class T = bool, class Encoding = Json>
     Result<bool> try_signal_task(const std::string &task, const std::string &id, const std::string &name, const T &value = true, const std::string &idempotency_key = "") const {
-        const Result<std::string> json = detail::encode_argument<Encoding>(value);
+        const Result<std::string> json = detail::Shapes<Encoding>::around(detail::encode_argument<Encoding>(value));
         if (!json) return json.error();
         const char *const key = idempotency_key.empty() ? nullptr : idempotency_key.c_str();
         bool has_job = false;

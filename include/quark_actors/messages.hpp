@@ -97,7 +97,7 @@ struct Post {
     /// Returns the receiver, the method and the arguments, to compare them.
     static std::string content_of(const Letter &letter) {
         const Letter::Content &to = letter.first_;
-        return to.actor_type + '\n' + to.actor_id + '\n' + to.method + '\n' + to.arguments;
+        return to.actor_type + '\n' + to.actor_id + '\n' + to.method + '\n' + std::string(Shaped::of(to.arguments).data);
     }
 
     /// The same as pass(), in a span of its own.
@@ -138,7 +138,7 @@ Letter letter(std::string_view actor_id, M method, Given &&...arguments) {
             return detail::Post::spoilt(A::type_name, detail::invalid("method", '"' + std::string(*name) + '"', why));
         }
     }
-    const Result<std::string> encoded = detail::encode_call<typename A::EncodingType, M>(std::forward<Given>(arguments)...);
+    const Result<std::string> encoded = detail::encode_call<A>(method, std::forward<Given>(arguments)...);
     return encoded ? Letter(A::type_name, actor_id, *name, *encoded) : detail::Post::spoilt(A::type_name, encoded.error());
 }
 

@@ -7,7 +7,7 @@
 #include <limits>
 #include <tuple>
 
-#include "../quark.hpp"
+#include "shapes.hpp"
 
 #if defined(__cpp_impl_coroutine) && __has_include(<coroutine>)
 #include <coroutine>
@@ -264,22 +264,33 @@ struct SetPlaces {
     static std::vector<std::string> within(const std::string &) { return {}; }
 };
 
-/// Encodes the arguments for a method of type M.
-template <class Encoding, class M, class... Given>
-Result<std::string> encode_call(Given &&...arguments) {
+/// Encodes the arguments for a method of A, with the names that A::methods() lists for them.
+template <class A, class M, class... Given>
+Result<std::string> encode_call(M method, Given &&...arguments) {
+    using Encoding = typename A::EncodingType;
     using Parameters = typename SignatureOf<M>::Parameters;
     // Without arguments, a raw method gets the empty payload.
     constexpr bool needs_none = AllOptional<Parameters>::value || std::is_same_v<Encoding, Raw>;
     if constexpr (sizeof...(Given) > 0 && sizeof...(Given) < std::tuple_size_v<Parameters>) {
         using Next = std::tuple_element_t<sizeof...(Given), Parameters>;
         static_assert(AllOptional<std::tuple<Next>>::value, "the method takes other arguments");
-        return encode_call<Encoding, M>(std::forward<Given>(arguments)..., Next());
+        return encode_call<A>(method, std::forward<Given>(arguments)..., Next());
     } else {
         static_assert(sizeof...(Given) == 0 ? needs_none : std::is_constructible_v<Parameters, Given...>, "the method takes other arguments");
         if constexpr (sizeof...(Given) > 0 && sizeof...(Given) == std::tuple_size_v<Parameters>) {
             if (Result<void> fit = check_all_fit<Parameters>(std::index_sequence_for<Given...>(), arguments...); !fit) return fit.error();
         }
-        return Encoding::encode_arguments(Parameters(std::forward<Given>(arguments)...));
+        std::array<std::string_view, std::tuple_size_v<Parameters>> names;
+        std::size_t known = 0;
+        const auto take_names = [&](const auto &listed) {
+            if constexpr (std::is_same_v<M, std::decay_t<decltype(listed.function)>>) {
+                for (const std::string_view name : listed.parameters) {
+                    if (listed.function == method && known < names.size()) names[known++] = name;
+                }
+            }
+        };
+        std::apply([&](const auto &...listed) { (take_names(listed), ...); }, A::methods());
+        return Shapes<Encoding>::encode_arguments(Parameters(std::forward<Given>(arguments)...), names.data(), known);
     }
 }
 

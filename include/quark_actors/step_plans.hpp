@@ -328,7 +328,7 @@ struct Journal {
         const auto read = [](BytesView stored) -> Result<std::optional<T>> {
             if (stored.empty()) return std::optional<T>();
             T value{};
-            const Result<void> decoded = Encoding::decode(stored, value);
+            const Result<void> decoded = Shapes<Encoding>::decode_strictly(stored, value);
             if (!decoded) return Error(QUARK_INVALID_ARGUMENT, "the value of the signal does not fit its type: " + decoded.error().message());
             return std::optional<T>(std::move(value));
         };
@@ -339,7 +339,7 @@ struct Journal {
     static bool fits(void *, quark_bytes_view_t signal) noexcept {
         const auto decode = [&]() -> Result<void> {
             T value{};
-            return Encoding::decode(BytesView(signal), value);
+            return Shapes<Encoding>::decode_strictly(BytesView(signal), value);
         };
         return caught(decode).has_value();
     }
@@ -484,7 +484,7 @@ struct Journal {
         Result<std::string> encoded = EncodingOf<A>::encode(value);
         T again{};
         const Result<void> read = encoded ? EncodingOf<A>::decode(*encoded, again) : encoded.error();
-        if (read) return encoded;
+        if (read) return Shapes<typename A::EncodingType>::around(std::move(encoded));
         quark_turn_give_up_on_failure(turn);
         return Error(QUARK_HANDLER_FAILED, "the result cannot be stored: " + read.error().message());
     }
@@ -496,7 +496,7 @@ struct Journal {
         } else {
             return [name = step.name_, may_be_skipped = step.if_past_.has_value()](BytesView stored) -> Result<T> {
                 T value{};
-                const Result<void> read = may_be_skipped && stored.empty() ? Result<void>() : EncodingOf<A>::decode(stored, value);
+                const Result<void> read = may_be_skipped && stored.empty() ? Result<void>() : Shapes<EncodingOf<A>>::decode_strictly(stored, value);
                 if (read) return Result<T>(std::move(value));
                 return Error(QUARK_INVALID_ARGUMENT, "the stored result of the step \"" + name + "\" does not fit its type: " + read.error().message());
             };

@@ -124,6 +124,7 @@ Config &add_task(Config &config, std::string_view name, F function, const TaskOp
         Function *const user_data = new Function{checked, Function::shared(std::move(function)), kind};
         detail::let_go(user_data);
         quark_config_set_task(config.get(), checked.c_str(), Function::template run<Encoding>, user_data, detail::destroy<Function>);
+        if (detail::Shapes<Encoding>::are_used) quark_config_set_actor_shapes(config.get(), checked.c_str());
         detail::set_task_options(config, checked.c_str(), options);
     }
     return config;

@@ -153,12 +153,7 @@ struct Shared<A: Actor> {
 }
 
 impl<A: Actor> Shared<A> {
-    fn turn(
-        &self,
-        assignment: &RustAssignment,
-        state: A::State,
-        before: Bytes,
-    ) -> Option<Turn<A::State>> {
+    fn turn(&self, assignment: &RustAssignment, state: A::State, before: Bytes) -> Option<Turn<A::State>> {
         Some(Turn {
             state,
             id: assignment.actor_id().clone(),
@@ -341,9 +336,7 @@ async fn granted<A: Actor>(
 ) -> Option<RustAssignment> {
     let mut turn = match assignment.is_loan().then(|| load(shared, &assignment, &live.actor)) {
         None => live.begin_turn(shared, &assignment)?,
-        Some(Ok((state, before))) => {
-            shared.turn(&assignment, state, before)?
-        }
+        Some(Ok((state, before))) => shared.turn(&assignment, state, before)?,
         Some(Err(error)) => return assignment.failed(|error| ticket.deny(error), Failure::refusal(error)),
     };
     let change: TurnFn<A::State> = match ticket {

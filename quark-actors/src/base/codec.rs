@@ -81,7 +81,8 @@ where
 /// The default of a state may have an infinity, as a minimum does before its first value.
 fn state_to_json<S: Serialize + Default>(state: &S) -> Result<String> {
     to_json("the state", state).or_else(|error| {
-        let encoded = serde_json::to_string(state).ok().filter(|json| is_default_with_infinity::<S>(json.as_bytes()));
+        let encoded =
+            serde_json::to_string(state).ok().filter(|json| is_default_with_infinity::<S>(json.as_bytes()));
         let is_default = finite::check(state) == finite::check(&S::default());
         encoded.filter(|_| is_default).ok_or(error)
     })
@@ -191,6 +192,12 @@ mod tests {
                 Err(_) => assert!(!sent.0.is_finite() || !sent.2.is_finite()),
             }
         }
+    }
+
+    #[test]
+    fn a_result_that_could_not_be_stored_is_read_as_its_reason() {
+        let unfit = quark_core::shaped::join(br#"{"unfit":"it is a socket"}"#, b"null");
+        assert_eq!(super::read::<Option<u32>>(&unfit).unwrap_err().to_string(), "it is a socket");
     }
 
     #[derive(Serialize)]

@@ -47,7 +47,12 @@ impl Letter {
 
     /// The same with the names of the method's parameters.
     #[doc(hidden)]
-    pub fn __with_names(to: impl Into<Actor>, method: impl Into<Text>, names: &[&str], arguments: impl Serialize) -> Self {
+    pub fn __with_names(
+        to: impl Into<Actor>,
+        method: impl Into<Text>,
+        names: &[&str],
+        arguments: impl Serialize,
+    ) -> Self {
         Self {
             arguments: encode_stored_arguments(names, &arguments),
             ..Self::encoded(to, method, Bytes::new(), JSON)
@@ -239,7 +244,8 @@ impl Letter {
 
     /// Returns the receiver, the method and the arguments, to compare them.
     pub(crate) fn content(&self) -> Bytes {
-        format!("{:?}", (&self.to, &self.method, &self.arguments)).into()
+        format!("{:?}", (&self.to, &self.method, self.arguments.clone().map(quark_core::shaped::into_data)))
+            .into()
     }
 
     /// Checks the letter of an actor or, with `None`, from outside.

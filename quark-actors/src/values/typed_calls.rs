@@ -90,7 +90,12 @@ impl ActorRef {
 
     /// The same with the names of the method's parameters.
     #[doc(hidden)]
-    pub async fn __call_with_names<R: DeserializeOwned>(&self, method: &str, names: &[&str], arguments: impl Serialize) -> Result<R> {
+    pub async fn __call_with_names<R: DeserializeOwned>(
+        &self,
+        method: &str,
+        names: &[&str],
+        arguments: impl Serialize,
+    ) -> Result<R> {
         let mut call = self.prepare(method, names, &arguments)?;
         if let Some(timeout) = self.timeout {
             call = call.timeout(timeout);

@@ -32,6 +32,7 @@ pub(crate) struct ActorSettings {
     pub(crate) functions: quark_actor_functions_t,
     pub(crate) data: Arc<UserData>,
     pub(crate) settings: Settings,
+    pub(crate) reads_shapes: bool,
 }
 
 /// The threads that all tasks of a silo share.
@@ -98,14 +99,14 @@ impl ActorHost {
     }
 
     fn without_jobs(callbacks: &Arc<CallbackHost>, actors: &ActorSettings, silo: OwnSilo) -> Self {
-        let ActorSettings { functions, data, settings } = actors;
+        let ActorSettings { functions, data, settings, reads_shapes } = actors;
         callbacks.keep(data.clone());
         let is_raw = !shaped::is_possible_in(&settings.options.encoding);
         Self {
             functions: *functions,
             user_data: UserDataPointer(data.pointer()),
             schema: settings.options.schema,
-            hides_shapes: !is_raw,
+            hides_shapes: !is_raw && !reads_shapes,
             is_raw,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),

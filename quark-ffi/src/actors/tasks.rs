@@ -15,11 +15,12 @@ pub(crate) struct TaskFunction {
     settings: TaskSettings,
     function: quark_turn_fn,
     data: Arc<UserData>,
+    pub(crate) reads_shapes: bool,
 }
 
 impl TaskFunction {
     pub(crate) fn new(settings: TaskSettings, function: quark_turn_fn, data: Arc<UserData>) -> Self {
-        Self { settings, function, data }
+        Self { settings, function, data, reads_shapes: false }
     }
 
     pub(crate) fn settings(&self) -> &TaskSettings {
@@ -42,10 +43,15 @@ pub(crate) fn join<'a>(
 ) -> Result<(SiloBuilder, WorkerTasks)> {
     let (slots, pool) = (TaskSlots::new(max_tasks, &of_silo.clock)?, TaskPool::new(callbacks, max_tasks));
     log_tasks(false);
-    for TaskFunction { settings: task, function, data } in tasks {
+    for TaskFunction { settings: task, function, data, reads_shapes } in tasks {
         let functions =
             quark_actor_functions_t { activate: None, request: *function, deactivate: None, free: None };
-        let actors = ActorSettings { functions, data: data.clone(), settings: task.settings().clone() };
+        let actors = ActorSettings {
+            functions,
+            data: data.clone(),
+            settings: task.settings().clone(),
+            reads_shapes: *reads_shapes,
+        };
         let host = ActorHost::of_task(callbacks, &actors, own_silo.clone(), &pool);
         let options = actors.settings.options.within_silo(of_silo);
         silo = ActorType::task(task.name().clone(), options, host, &slots)

@@ -61,7 +61,10 @@ pub unsafe extern "C" fn quark_config_set_actor(
             }
             let mut settings = Settings::default();
             settings.options.encoding = "raw".into();
-            config.actors.insert(actor_type.to_owned(), ActorSettings { functions, data, settings });
+            config.actors.insert(
+                actor_type.to_owned(),
+                ActorSettings { functions, data, settings, reads_shapes: false },
+            );
             Ok(())
         })
     }
@@ -225,6 +228,26 @@ pub unsafe extern "C" fn quark_config_set_actor_encoding(
                 return Err(Error::invalid("encoding", encoding, problem));
             }
             (actors.options.encoding, actors.options.schema) = (encoding.into(), schema);
+            Ok(())
+        })
+    }
+}
+
+/// Has an actor type or a task get its values with their shapes, as a typed binding needs them. Such a value is `0xC1 quark`, a JSON
+/// object with facts such as the names of arguments, `0xC1`, and its encoding. Others have no shape.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_shapes(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        apply_setting_for(config, "actor_shapes", actor_type, |config| {
+            let name = pointer::text(actor_type, "actor_type")?;
+            let of_actors = config.actors.get_mut(name).map(|actors| &mut actors.reads_shapes);
+            let reads_shapes = of_actors.or_else(|| Some(&mut config.tasks.get_mut(name)?.reads_shapes));
+            let problem = "call quark_config_set_actor or quark_config_set_task for it first";
+            *reads_shapes.ok_or_else(|| Error::invalid("actor_type", name, problem))? = true;
             Ok(())
         })
     }

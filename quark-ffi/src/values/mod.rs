@@ -5,4 +5,5 @@ pub mod inherited_context;
 pub mod map_keys;
 pub mod ranges;
 pub mod request;
+pub mod shapes;
 pub mod silo_info;

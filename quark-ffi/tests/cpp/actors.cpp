@@ -259,7 +259,7 @@ static void values_come_back() {
     const std::string stored = R"({"items":{"a":1},"note":null,"wei":123456789012345678901,"\"}":[1.10,{"b":",:"}]})";
     Basket basket;
     Json::Rest rest;
-    CHECK(Json::decode_state(stored, basket, rest) && fine(Json::encode_state(basket, rest)) == stored);
+    CHECK(Json::decode_state(stored, basket, rest) && quark::detail::Shaped::of(fine(Json::encode_state(basket, rest))).data == stored);
 }
 
 #include "messages.hpp"
@@ -309,9 +309,11 @@ int main() {
     quark::Json::Rest rest;
     says(quark::Json::decode_state(quark::BytesView("1e300"), small, rest), QUARK_HANDLER_FAILED, "must fit a float of 32 bits");
     says(quark::Json::encode_state(quark::Json::Value{{"name", {"\xff"}}}, rest), QUARK_HANDLER_FAILED, R"(the state["name"][0]: must be UTF-8)");
-    says(raw("add", R"(["apple", 1, 2])"), QUARK_INVALID_ARGUMENT, "takes 2 arguments, not 3");
+    says(raw("add", R"(["apple", 1, 2])"), QUARK_INVALID_ARGUMENT, "takes 2 arguments (item, quantity), not 3");
     says(raw("add", R"({"quantity": 1})"), QUARK_INVALID_ARGUMENT, "item: is missing");
-    says(raw("add", R"({"": ["apple"], "colour": 1})"), QUARK_INVALID_ARGUMENT, "has no parameter colour");
+    says(raw("add", R"({"": ["apple"], "colour": 1})"), QUARK_INVALID_ARGUMENT, R"(there is no argument "colour")");
+    CHECK(fine(raw("add", "\xC1quark" R"({"names":["quantity","item"]})" "\xC1" R"([0, "apple"])")).text() == "7");
+    says(raw("add", "\xC1quark" R"({"names":["count","item"]})" "\xC1" R"([0, "apple"])"), QUARK_INVALID_ARGUMENT, R"(no argument "count")");
     says(raw("add", "apple"), QUARK_INVALID_ARGUMENT, "not JSON");
     says(raw("add", ("[" + std::string(200'000, '[') + std::string(200'000, ']') + "]").c_str()), QUARK_INVALID_ARGUMENT, "nested too deeply");
     says(raw("buy", ""), QUARK_INVALID_ARGUMENT, "Cart has no method buy; it has add, total");

@@ -173,20 +173,34 @@ struct Probe {
     }
 };
 
-static void a_missing_field_is_an_error_if_it_is_required_and_a_warning_if_it_seems_renamed() {
-    std::vector<std::string> warnings;
-    quark::log_to([&](std::int32_t, std::string_view, std::string_view text) {
-        if (text.find("lacks the field") != text.npos) warnings.emplace_back(text);
-    });
+static std::string shaped(std::string_view shape, std::string_view json) { return quark::detail::Shaped{shape, json}.joined(); }
+
+static void a_value_with_a_shape_does_not_fit_a_struct_that_lacks_one_of_its_fields() {
     const auto decode = [](const std::string &json) {
-        std::vector<Probe> probes;
-        return quark::Json::decode(json, probes);
+        std::tuple<std::vector<Probe>> arguments;
+        return quark::Json::decode_arguments(json, arguments, nullptr, 0);
     };
-    CHECK(fails(decode(R"([{"frame_count": 240}])"), QUARK_INVALID_ARGUMENT, "[0].frames: is missing"));
-    CHECK(decode(R"([{"frames": 240}])") && decode(R"([{"frames": 240, "height": 1, "codec": 2}])"));
-    CHECK(decode(R"([{"frames": 240, "lines": 1080}])") && decode(R"([{"frames": 1, "lines": 720}])"));
-    quark::log_nowhere();
-    CHECK(warnings.size() == 1 && warnings[0].find(R"("height", which keeps its default, and has the unknown field "lines")") != std::string::npos);
+    CHECK(fails(decode(R"([[{"frame_count": 240}]])"), QUARK_INVALID_ARGUMENT, "[0].frames: is missing"));
+    const std::string renamed = R"([[{"frames": 240, "lines": 1080}]])";
+    CHECK(fails(decode(shaped("{}", renamed)), QUARK_INVALID_ARGUMENT, "[0].lines: is no field"));
+    CHECK(fails(decode(shaped(R"({"defaults":{"lines":720}})", renamed)), QUARK_INVALID_ARGUMENT, "[0].lines: is no field"));
+    CHECK(decode(renamed) && decode(shaped(R"({"defaults":{"lines":1080}})", renamed)) && decode(shaped(R"({"forced":true})", renamed)));
+    CHECK(decode(shaped("{}", R"([[{"frames": 240, "lines": null, "$quark": {}}]])")));
+}
+
+static void a_state_keeps_its_unknown_fields_unless_one_was_renamed() {
+    std::map<std::string, Probe> probes;
+    quark::Json::Rest rest;
+    const std::string renamed = R"({"a":{"frames":1,"lines":720}})";
+    CHECK(fails(quark::Json::decode_state(shaped("{}", renamed), probes, rest), QUARK_HANDLER_FAILED, R"(unknown field "lines" and lacks the field "height")"));
+    CHECK(quark::Json::decode_state(renamed, probes, rest));
+    probes["a"].frames = 2;
+    const std::string kept = quark::Json::encode_state(probes, rest).value();
+    CHECK(kept.find(R"({"carried":["lines"]})") != kept.npos && kept.find(R"("lines":720})") != kept.npos);
+    probes.clear();
+    CHECK(quark::Json::encode_state(probes, rest));
+    probes["a"].frames = 2;
+    CHECK(quark::Json::encode_state(probes, rest).value().find("lines") == kept.npos);
 }
 
 static void an_event_loop_starts_notifies_and_sends_without_a_worker_and_without_blocking() {
@@ -219,6 +233,7 @@ int main() {
     what_tasks_can_do();
     a_parent_is_replayed_only_when_its_group_can_go_on();
     on_an_event_loop_no_task_begins_within_the_step_of_another();
-    a_missing_field_is_an_error_if_it_is_required_and_a_warning_if_it_seems_renamed();
+    a_value_with_a_shape_does_not_fit_a_struct_that_lacks_one_of_its_fields();
+    a_state_keeps_its_unknown_fields_unless_one_was_renamed();
     return 0;
 }

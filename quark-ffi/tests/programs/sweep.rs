@@ -393,6 +393,8 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "lend_job()"
         }
         ("const quark_turn_t *", _) if function.name == "quark_turn_report" => "lend_job()",
+        ("quark_bytes_view_t", "given" | "stored" | "known") => r#"QUARK_BYTES("[]")"#,
+        ("const char *", "parameters") => r#""[]""#,
         ("quark_bytes_view_t", "json") => "QUARK_BYTES(\"1\")",
         (_, "steps") => "lend_steps()",
         ("uint32_t", "cost") | ("size_t", "width") => "2",

@@ -91,11 +91,18 @@ pub(super) fn load<A: Actor>(
 }
 
 /// Returns true if another activation would read a different state, because a default is a token or a time.
-fn has_fresh_default<A: Actor>(shared: &Shared<A>, assignment: &RustAssignment, actor: &A, encoded: &Bytes) -> bool {
+fn has_fresh_default<A: Actor>(
+    shared: &Shared<A>,
+    assignment: &RustAssignment,
+    actor: &A,
+    encoded: &Bytes,
+) -> bool {
     let again = match assignment.state() {
         None => Ok(shared.default_state.clone()),
         // No field was added.
-        Some(stored) if stored.schema == shared.schema && data(&stored.data).len() == data(encoded).len() => return false,
+        Some(stored) if stored.schema == shared.schema && data(&stored.data).len() == data(encoded).len() => {
+            return false;
+        }
         Some(_) => load(shared, assignment, actor).map(|(_, again)| again),
     };
     let unordered = |encoded: &[u8]| unordered(&String::from_utf8_lossy(data(encoded)));

@@ -42,6 +42,8 @@ pub fn arguments<T: DeserializeOwned>(
 
 #[cfg(test)]
 mod tests {
+    use quark_core::shaped::join;
+
     use super::arguments;
 
     #[test]
@@ -49,5 +51,23 @@ mod tests {
         let payload = format!(r#"{{"":[0.1],"wei":{}}}"#, u128::MAX);
         let taken = arguments("pay", &["fee", "wei", "note"], payload.as_bytes());
         assert_eq!(taken.ok(), Some((0.1_f32, u128::MAX, None::<String>)));
+    }
+
+    #[derive(serde::Deserialize)]
+    enum Order {
+        Delete {},
+    }
+
+    #[test]
+    fn a_field_that_the_type_lacks_does_not_fit_unless_nothing_is_lost_with_it() {
+        let fits = |payload: &[u8]| arguments::<(Vec<Order>,)>("run", &["orders"], payload).is_ok();
+        let data = br#"[[{"Delete":{"dry_run":true,"note":null,"$quark":{}}}]]"#;
+        assert!(fits(data));
+        for shape in ["{}", r#"{"names":["orders"]}"#, r#"{"defaults":{"dry_run":false}}"#] {
+            assert!(!fits(&join(shape.as_bytes(), data)), "{shape}");
+        }
+        for shape in [r#"{"defaults":{"dry_run":true}}"#, r#"{"forced":true}"#] {
+            assert!(fits(&join(shape.as_bytes(), data)), "{shape}");
+        }
     }
 }

@@ -42,10 +42,7 @@ pub(crate) fn is_in_order(shape: Option<&[u8]>, parameters: &[&str]) -> bool {
 ///
 /// # Errors
 /// Why the arguments do not fit.
-pub fn arrange<'a>(
-    parameters: &[&str],
-    payload: &'a [u8],
-) -> Result<Vec<Option<&'a RawValue>>, String> {
+pub fn arrange<'a>(parameters: &[&str], payload: &'a [u8]) -> Result<Vec<Option<&'a RawValue>>, String> {
     let (shape, data) = shaped::split(payload);
     let shape =
         Shape::parse(shape).map_err(|error| format!("the shape is damaged: {error}"))?.unwrap_or_default();

@@ -24,7 +24,9 @@ impl<'a> Outline<'a> {
     pub(super) fn of(json: &'a str) -> Self {
         let list = |items: Vec<&'a RawValue>| Self::List(items.into_iter().map(RawValue::get).collect());
         match json.trim_start().as_bytes().first() {
-            Some(b'{') => serde_json::Deserializer::from_str(json).deserialize_map(InOrder).map_or(Self::Other, Self::Object),
+            Some(b'{') => serde_json::Deserializer::from_str(json)
+                .deserialize_map(InOrder)
+                .map_or(Self::Other, Self::Object),
             Some(b'[') => serde_json::from_str(json).map_or(Self::Other, list),
             _ => Self::Other,
         }
@@ -61,7 +63,8 @@ pub(super) fn member<T: Clone>(members: &Members<T>, name: &str) -> Option<T> {
 }
 
 pub(super) fn object_of(members: Members<String>) -> String {
-    let members: Vec<_> = members.into_iter().map(|(name, value)| format!("{}:{value}", Value::from(name))).collect();
+    let members: Vec<_> =
+        members.into_iter().map(|(name, value)| format!("{}:{value}", Value::from(name))).collect();
     format!("{{{}}}", members.join(","))
 }
 
@@ -73,7 +76,8 @@ pub(crate) fn unordered(json: &str) -> String {
 fn unordered_from(json: &str, depth: usize) -> String {
     match Outline::of(json) {
         Outline::Object(members) if depth < MAX_DEPTH => {
-            let mut members: Vec<_> = members.into_iter().map(|(name, value)| (name, unordered_from(value, depth + 1))).collect();
+            let mut members: Vec<_> =
+                members.into_iter().map(|(name, value)| (name, unordered_from(value, depth + 1))).collect();
             members.sort();
             object_of(members)
         }

@@ -21,10 +21,17 @@ pub fn keep_unknown_members(stored: &[u8], known: &[u8], state: &[u8]) -> Result
 }
 
 /// Like [`keep_unknown_members`]. `can_read` finds the members that a type reads, but writes otherwise or not at all.
-pub(super) fn keep(stored: &[u8], known: &[u8], state: &[u8], can_read: Option<&dyn Fn(&str) -> bool>) -> Result<Bytes> {
+pub(super) fn keep(
+    stored: &[u8],
+    known: &[u8],
+    state: &[u8],
+    can_read: Option<&dyn Fn(&str) -> bool>,
+) -> Result<Bytes> {
     let (shape, stored) = shaped::split(stored);
     let found = match [stored, known, state].map(str::from_utf8) {
-        [Ok(stored), Ok(known), Ok(state)] => Unknown::find(stored, known, 0).map(|unknown| (unknown, known, state)),
+        [Ok(stored), Ok(known), Ok(state)] => {
+            Unknown::find(stored, known, 0).map(|unknown| (unknown, known, state))
+        }
         _ => None,
     };
     let Some((mut unknown, known, state)) = found else { return Ok(super::with_shape(state)) };
@@ -72,20 +79,29 @@ impl<'a> Unknown<'a> {
         }
         match (Outline::of(stored), Outline::of(known)) {
             (Outline::Object(stored), Outline::Object(known)) => {
-                let mut unmatched: BTreeMap<_, _> = known.iter().map(|(name, value)| (name.as_str(), *value)).collect();
+                let mut unmatched: BTreeMap<_, _> =
+                    known.iter().map(|(name, value)| (name.as_str(), *value)).collect();
                 let (mut own, mut within) = (Vec::new(), BTreeMap::new());
                 for (name, value) in stored {
                     match unmatched.remove(name.as_str()) {
-                        Some(known) => within.extend(Self::find(value, known, depth + 1).map(|inner| (name, inner))),
+                        Some(known) => {
+                            within.extend(Self::find(value, known, depth + 1).map(|inner| (name, inner)))
+                        }
                         None => own.push((name, value)),
                     }
                 }
                 let missing = unmatched.into_keys().map(str::to_owned).collect();
-                (!own.is_empty() || !within.is_empty()).then_some(Self::Object(Object { own, within, known, missing }))
+                (!own.is_empty() || !within.is_empty()).then_some(Self::Object(Object {
+                    own,
+                    within,
+                    known,
+                    missing,
+                }))
             }
             (Outline::List(stored), Outline::List(known)) if stored.len() == known.len() => {
                 let pairs = in_order_of(&stored, &known).into_iter().zip(known);
-                let all: Vec<_> = pairs.map(|(stored, known)| (known, Self::find(stored, known, depth + 1))).collect();
+                let all: Vec<_> =
+                    pairs.map(|(stored, known)| (known, Self::find(stored, known, depth + 1))).collect();
                 all.iter().any(|(_, inner)| inner.is_some()).then_some(Self::List(all))
             }
             _ => None,
@@ -99,7 +115,9 @@ impl<'a> Unknown<'a> {
                 object.within.values_mut().for_each(|inner| inner.each_object(depth + 1, visit));
             }
             Self::List(all) => {
-                all.iter_mut().filter_map(|(_, inner)| inner.as_mut()).for_each(|inner| inner.each_object(depth + 1, visit));
+                all.iter_mut()
+                    .filter_map(|(_, inner)| inner.as_mut())
+                    .for_each(|inner| inner.each_object(depth + 1, visit));
             }
         }
     }
@@ -108,7 +126,9 @@ impl<'a> Unknown<'a> {
     /// that is ignored can be there twice, and with a value that fits no type.
     fn forget_readable(&mut self, known: &str, can_read: &dyn Fn(&str) -> bool) {
         let mut places = BTreeSet::new();
-        self.each_object(0, &mut |object, depth| places.extend(object.own.iter().map(|(name, _)| (depth, name.clone()))));
+        self.each_object(0, &mut |object, depth| {
+            places.extend(object.own.iter().map(|(name, _)| (depth, name.clone())))
+        });
         places.retain(|place| {
             !can_read(&self.add_to(known, 0, &mut |members, depth, name, _| {
                 if (depth, name) == (place.0, &place.1) {
@@ -177,7 +197,9 @@ impl Object<'_> {
 
     /// Returns true if each has a field that the other lacks, as two variants of an enum do.
     fn is_other_variant(&self, now: &Members<&str>) -> bool {
-        let has_more = |one: &Members<&str>, other: &Members<&str>| one.iter().any(|(name, _)| member(other, name).is_none());
+        let has_more = |one: &Members<&str>, other: &Members<&str>| {
+            one.iter().any(|(name, _)| member(other, name).is_none())
+        };
         !self.own.is_empty() && has_more(&self.known, now) && has_more(now, &self.known)
     }
 }
@@ -185,7 +207,8 @@ impl Object<'_> {
 /// Returns the stored elements in the order of the known ones. A set writes its elements in another order than it has read them, so
 /// they are told by those of their members that reading and writing leave as they are.
 fn in_order_of<'a>(stored: &[&'a str], known: &[&'a str]) -> Vec<&'a str> {
-    let scalars = [stored, known].map(|list| list.iter().map(|item| Outline::scalars(item)).collect::<Vec<_>>());
+    let scalars =
+        [stored, known].map(|list| list.iter().map(|item| Outline::scalars(item)).collect::<Vec<_>>());
     let is_stable = |name: &&str| {
         let [stored, known] = scalars.each_ref().map(|list| {
             let mut values: Vec<_> = list.iter().map(|members| member(members, name)).collect();
@@ -194,7 +217,8 @@ fn in_order_of<'a>(stored: &[&'a str], known: &[&'a str]) -> Vec<&'a str> {
         });
         stored == known
     };
-    let names: Vec<_> = scalars[1].first().into_iter().flatten().map(|(name, _)| name.as_str()).filter(is_stable).collect();
+    let names: Vec<_> =
+        scalars[1].first().into_iter().flatten().map(|(name, _)| name.as_str()).filter(is_stable).collect();
     let [from, to] = scalars.each_ref().map(|list| {
         let mut places: Vec<_> = (0..list.len()).collect();
         places.sort_by_cached_key(|at| names.iter().map(|name| member(&list[*at], name)).collect::<Vec<_>>());
@@ -217,7 +241,9 @@ fn origins(before: &[&str], now: &[&str]) -> Vec<Option<usize>> {
         let mut groups = BTreeMap::<_, [Vec<usize>; 2]>::new();
         for (side, list) in [before, now].into_iter().enumerate() {
             for (at, item) in list.iter().enumerate() {
-                identity(item).into_iter().for_each(|identity| groups.entry(identity).or_default()[side].push(at));
+                identity(item)
+                    .into_iter()
+                    .for_each(|identity| groups.entry(identity).or_default()[side].push(at));
             }
         }
         for [from, to] in groups.into_values() {

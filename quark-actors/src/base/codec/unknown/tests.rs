@@ -25,7 +25,11 @@ fn after<S>(shape: &str, json: &str, turns: &[fn(&mut S)]) -> Result<String>
 where
     S: Default + Serialize + DeserializeOwned,
 {
-    let stored = if shape.is_empty() { json.to_owned().into() } else { shaped::join(shape.as_bytes(), json.as_bytes()) };
+    let stored = if shape.is_empty() {
+        json.to_owned().into()
+    } else {
+        shaped::join(shape.as_bytes(), json.as_bytes())
+    };
     let mut state = decode_state(&stored)?;
     let mut encoded = adopt_state(&state, &stored)?;
     assert_eq!(encode_state(&state, &encoded)?, encoded, "a turn that changes nothing stores nothing");
@@ -60,7 +64,10 @@ fn the_members_of_a_removed_value_of_a_map_do_not_return() {
     let stored = r#"{"b":{"count":1,"gift":1}, "a":{"count":1,"gift":2}}"#;
     let turns: [fn(&mut BTreeMap<String, Row>); 2] =
         [|rows| rows.retain(|name, _| name != "b"), |rows| rows.extend([("b".into(), Row::default())])];
-    assert_eq!(after("", stored, &turns).unwrap(), r#"{"carried":["gift"]} {"a":{"count":1,"gift":2},"b":{"count":0}}"#);
+    assert_eq!(
+        after("", stored, &turns).unwrap(),
+        r#"{"carried":["gift"]} {"a":{"count":1,"gift":2},"b":{"count":0}}"#
+    );
 }
 
 #[test]
@@ -83,7 +90,11 @@ fn no_element_gets_the_members_of_another() {
     let unsorted = r#"[{"count":2,"gift":2},{"count":1,"gift":1}]"#;
     let sorted = r#"{"carried":["gift"]} [{"count":1,"gift":1},{"count":2,"gift":2}]"#;
     assert_eq!(after::<BTreeSet<Row>>("", unsorted, &[]).unwrap(), sorted);
-    let replaced = after::<Basket>("", r#"{"first":{"id":1,"count":1,"gift":1}}"#, &[|basket| basket.first.id = Some(2)]);
+    let replaced = after::<Basket>(
+        "",
+        r#"{"first":{"id":1,"count":1,"gift":1}}"#,
+        &[|basket| basket.first.id = Some(2)],
+    );
     assert_eq!(replaced.unwrap(), r#"{} {"first":{"id":2,"count":1}}"#);
 }
 
@@ -93,7 +104,10 @@ fn a_state_is_refused_only_if_its_last_writer_knew_a_field_that_seems_renamed() 
     let error = after::<Basket>("{}", stored, &[]).unwrap_err();
     assert!(error.message().contains(r#"the unknown field "number" and lacks the field "count""#), "{error}");
     for shape in ["", r#"{"carried":["number"]}"#] {
-        assert_eq!(after::<Basket>(shape, stored, &[]).unwrap(), r#"{"carried":["number"]} {"first":{"count":0,"number":3}}"#);
+        assert_eq!(
+            after::<Basket>(shape, stored, &[]).unwrap(),
+            r#"{"carried":["number"]} {"first":{"count":0,"number":3}}"#
+        );
     }
     assert!(after::<Basket>("{}", r#"{"first":{"$quark":{}},"number":3}"#, &[]).is_ok());
     assert!(after::<Basket>("{}", r#"{"first":{"count":1},"discount":"x","number":3}"#, &[]).is_ok());
