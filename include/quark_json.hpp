@@ -704,15 +704,17 @@ private:
         return list += ']';
     }
 
-    /// Returns the shape of arguments for the first `count` of these parameters.
-    static std::string shape_of(const std::string_view *names, std::size_t count) { return R"({"names":)" + list_of(names, count, count) + "}"; }
+    /// Returns the shape of arguments for the first `count` of `all` parameters.
+    static std::string shape_of(const std::string_view *names, std::size_t count, std::size_t all) {
+        return R"({"names":)" + list_of(names, count, count) + (all > count ? R"(,"more":)" + std::to_string(all - count) : "") + "}";
+    }
 
     template <class... T, class Reader>
     static Result<void> read_arguments(BytesView bytes, std::tuple<T...> &arguments, const std::string_view *names, std::size_t known, Reader reader) {
         const detail::Shaped given = detail::Shaped::of(bytes.text());
         Value json, shape;
         if (Result<void> parsed = parse(given.data, json); !parsed) return parsed;
-        const bool has_facts = given.shape.size() > detail::Shaped::blank.size() && given.shape != shape_of(names, std::min(known, json.size()));
+        const bool has_facts = given.shape.size() > detail::Shaped::blank.size() && given.shape != shape_of(names, std::min(known, json.size()), sizeof...(T));
         const bool is_in_order = !has_facts && (json.is_null() || (json.is_array() && json.size() <= sizeof...(T)));
         if (!is_in_order) {
             const std::string parameters = list_of(names, known, sizeof...(T));
@@ -755,7 +757,7 @@ struct Shapes<Json> {
         std::size_t count = 0;
         Result<std::string> json = Json::write_arguments(arguments, count);
         if (!json || count == 0 || known == 0) return around(std::move(json));
-        return Shaped{Json::shape_of(names, std::min(known, count)), *json}.joined();
+        return Shaped{Json::shape_of(names, std::min(known, count), std::tuple_size_v<Parameters>), *json}.joined();
     }
 
     template <class T>

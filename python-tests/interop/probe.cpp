@@ -52,7 +52,7 @@ public:
                               quark::method("_tick", &Probe::tick), quark::method("_fail", &Probe::failing_tick),
                               quark::job("work", &Probe::work), quark::method("_undo", &Probe::undo),
                               quark::method("read", &Probe::read_after), quark::interleaved("peek", &Probe::peek),
-                              quark::method("tag", &Probe::tag), quark::method("nan", &Probe::nan), quark::method("keep", &Probe::keep),
+                              quark::method("tag", &Probe::tag, "pairs", "fee"), quark::method("nan", &Probe::nan), quark::method("keep", &Probe::keep),
                               quark::method("shut", &Probe::shut), quark::job("shut_job", &Probe::shut_job));
     }
     static auto collections() { return quark::collections(notes, marks, trees); }

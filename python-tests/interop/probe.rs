@@ -146,7 +146,8 @@ impl Probe {
         kept(&tally).await
     }
 
-    async fn tag(&self, tally: &mut Turn<Tally>, _pairs: Option<HashSet<(i64, i64)>>, _fee: f64) -> i64 {
+    async fn tag(&self, tally: &mut Turn<Tally>, pairs: Option<HashSet<(i64, i64)>>, fee: f64) -> i64 {
+        drop((pairs, fee));
         tally.count += 1;
         tally.count
     }

@@ -158,3 +158,17 @@ async def test_generated_values_and_unknown_fields_pass_through_every_language(s
         stored = json.loads(data_of(store.load("Locker", "0")[-1]))
         assert (stored["wei"], stored['a"}']) == (unknown["wei"], unknown['a"}']), language
         assert stored["data"] == held["0"]["data"], language
+
+
+async def test_the_unknown_fields_of_nested_values_pass_through_every_language(silos, redis_url, cluster_name):
+    empty = {"floats": [], "numbers": {}, "texts": {}, "parts": [], "data": ""}
+    parts = [{**empty, "parts": [{**empty, "is_blocked": True}]}, {**empty, "data": "AA==", "note": "b"}]
+    store = quark._quark.Store(silos.arguments[-1], cluster_name)
+    store.save("Locker", "ann", None, "json", 1, "test", json.dumps({**empty, "parts": parts}).encode())
+    for turns, language in enumerate(("cpp", "rust", "python", "cpp"), 1):
+        await silos.start(language)
+        async with quark.Client(membership=redis_url, cluster=cluster_name) as client:
+            await client.actor("Locker", "ann", timeout=LIMIT).touch()
+        await silos.stop(language)
+        stored = json.loads(data_of(store.load("Locker", "ann")[-1]))
+        assert (len(stored["floats"]), stored["parts"]) == (turns, parts), language

@@ -336,7 +336,7 @@ pub(crate) fn at_once<T>(operation: BoxFuture<'static, Result<T>>) -> T {
 
 fn contents(record: Option<&Record>, reminders: &[Reminder]) -> Contents {
     let state = |record: &Record| {
-        serde_json::from_slice::<State>(&record.data).expect("a state").converted(record.schema, 1)
+        quark_actors::decode::<State>(&record.data).expect("a state").converted(record.schema, 1)
     };
     let reminder = |it: &Reminder| {
         let (set_by,) = serde_json::from_slice(&it.arguments).expect("the arguments of `_ring`");

@@ -4,7 +4,7 @@ use quark_core::{Error, shaped};
 use serde::de::DeserializeOwned;
 
 use super::method_errors::MethodError;
-use crate::base::codec::arguments::{arrange, is_in_order};
+use crate::base::codec::arguments::{arrange, is_in_order, listed};
 use crate::base::codec::read_strictly;
 
 /// Decodes a method's arguments, passed by position or by name.
@@ -36,7 +36,7 @@ pub fn arguments<T: DeserializeOwned>(
         // The position refers to the rearranged text.
         let problem = error.to_string();
         let problem = problem.rsplit_once(" at line ").map_or(problem.as_str(), |(problem, _)| problem);
-        reject(format!("({}): {problem}", parameters.join(", ")))
+        reject(format!("({}): {problem}", listed(parameters)))
     })
 }
 

@@ -25,7 +25,7 @@ pub trait TaskFunction<Arguments>: Send + Sync + 'static {
 }
 
 macro_rules! task_function {
-    ($($kind:ident $position:tt $shown:literal)*) => {
+    ($($kind:ident $position:tt)*) => {
         impl<F, Run, T, E, $($kind),*> TaskFunction<($($kind,)*)> for F
         where
             F: Fn(Beside<()>, $($kind),*) -> Run + Send + Sync + 'static,
@@ -35,7 +35,9 @@ macro_rules! task_function {
             $($kind: DeserializeOwned,)*
         {
             fn __begin(&self, name: &str, job: Beside<()>, payload: &[u8]) -> Result<Running, MethodError> {
-                let _given: ($($kind,)*) = arguments(name, &[$($shown),*], payload)?;
+                // The names of a function's parameters are not known.
+                let parameters = &[""; 8][..<[u8]>::len(&[$($position),*])];
+                let _given: ($($kind,)*) = arguments(name, parameters, payload)?;
                 let result = job.__job_result();
                 let run = self(job, $(_given.$position),*);
                 Ok(Box::pin(async move {
@@ -49,11 +51,11 @@ macro_rules! task_function {
 }
 
 task_function!();
-task_function!(A1 0 "#1");
-task_function!(A1 0 "#1" A2 1 "#2");
-task_function!(A1 0 "#1" A2 1 "#2" A3 2 "#3");
-task_function!(A1 0 "#1" A2 1 "#2" A3 2 "#3" A4 3 "#4");
-task_function!(A1 0 "#1" A2 1 "#2" A3 2 "#3" A4 3 "#4" A5 4 "#5");
-task_function!(A1 0 "#1" A2 1 "#2" A3 2 "#3" A4 3 "#4" A5 4 "#5" A6 5 "#6");
-task_function!(A1 0 "#1" A2 1 "#2" A3 2 "#3" A4 3 "#4" A5 4 "#5" A6 5 "#6" A7 6 "#7");
-task_function!(A1 0 "#1" A2 1 "#2" A3 2 "#3" A4 3 "#4" A5 4 "#5" A6 5 "#6" A7 6 "#7" A8 7 "#8");
+task_function!(A1 0);
+task_function!(A1 0 A2 1);
+task_function!(A1 0 A2 1 A3 2);
+task_function!(A1 0 A2 1 A3 2 A4 3);
+task_function!(A1 0 A2 1 A3 2 A4 3 A5 4);
+task_function!(A1 0 A2 1 A3 2 A4 3 A5 4 A6 5);
+task_function!(A1 0 A2 1 A3 2 A4 3 A5 4 A6 5 A7 6);
+task_function!(A1 0 A2 1 A3 2 A4 3 A5 4 A6 5 A7 6 A8 7);

@@ -1,7 +1,7 @@
 //! Gives each argument of a call to the parameter that it was meant for, in Rust and in C++.
 //!
 //! An argument whose stored name the reader has goes to that parameter. One whose name the reader lacks keeps its position only
-//! after a pure renaming: no other argument names the parameter there, and none has moved.
+//! after a pure renaming: no parameter was added, removed or moved, and no other argument names the one there.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,10 @@ pub fn arrange<'a>(parameters: &[&str], payload: &'a [u8]) -> Result<Vec<Option<
     let place_of = |name: &str| parameters.iter().position(|own| !own.is_empty() && *own == name);
     let has_moved =
         names.iter().enumerate().any(|(at, name)| name.and_then(place_of).is_some_and(|now| now != at));
-    let is_free = |own: &&str| !names.contains(&Some(*own)) && !named.contains_key(*own);
+    let is_as_long = parameters.len() == shape.names.len().min(names.len()) + shape.more;
+    let is_free = |own: &&str| {
+        own.is_empty() || is_as_long && !names.contains(&Some(*own)) && !named.contains_key(*own)
+    };
     let by_position = positional.iter().zip(&names).enumerate().map(|(at, (value, name))| {
         let place = match name {
             Some(name) => place_of(name)
@@ -96,7 +99,7 @@ fn parse(data: &[u8]) -> Result<(Vec<&RawValue>, Named<'_>), String> {
     Ok((list.unwrap_or_default(), named))
 }
 
-fn listed(parameters: &[&str]) -> String {
+pub(crate) fn listed(parameters: &[&str]) -> String {
     let shown = |(at, name): (usize, &&str)| {
         if name.is_empty() { format!("#{}", at + 1) } else { (*name).to_owned() }
     };
@@ -135,8 +138,11 @@ mod tests {
     #[test]
     fn only_a_pure_renaming_keeps_a_position() {
         assert_eq!(arranged(&["payer", "target"], TRANSFER, "[1,2]"), "[1,2]");
-        assert_eq!(arranged(&["", ""], TRANSFER, "[1,2]"), "[1,2]");
-        for parameters in [&["target", "payer"][..], &["payer", "fee", "target"], &["target"]] {
+        assert_eq!(arranged(&["", "", ""], TRANSFER, "[1,2]"), "[1,2,null]");
+        assert_eq!(arranged(&["payer", "fee"], r#"{"names":["source"],"more":1}"#, "[1]"), "[1,null]");
+        for parameters in
+            [&["target", "payer"][..], &["payer", "fee", "target"], &["payer", "target", "fee"], &["target"]]
+        {
             assert!(arranged(parameters, TRANSFER, "[1,2]").starts_with(r#"there is no argument "source""#));
         }
         assert!(

@@ -15,6 +15,7 @@ pub(super) const NOTE: &str = "$quark";
 #[serde(default)]
 pub(super) struct Shape {
     pub(super) names: Vec<Option<String>>,
+    pub(super) more: usize,
     defaults: BTreeMap<String, Value>,
     pub(super) carried: Vec<String>,
     pub(super) forced: bool,
