@@ -380,7 +380,7 @@ impl JobHandle {
     /// after which the job goes on. Without a timeout, it waits through any time without silos. A task that waits for a task gets
     /// `INVALID_ARGUMENT`.
     pub async fn result<T: DeserializeOwned>(&self, timeout: Option<Duration>) -> Result<T> {
-        let (_, result) = self.encoded_result(timeout).await?;
+        let (_, result) = self.shaped_result(timeout).await?;
         read(&result).map_err(|error| {
             Error::new(
                 ErrorKind::Protocol,

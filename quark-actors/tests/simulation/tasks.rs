@@ -428,7 +428,7 @@ impl Starter<'_> {
         let rows = |stage| at_once(self.memory.find_jobs(JobQuery::OfActor(line(), stage), None, 1_000));
         let rows = [Stage::Delayed, Stage::Ordered].into_iter().flat_map(rows);
         let jobs = rows.filter_map(|row| at_once(self.memory.load_job(line(), Some(row.id.message()))));
-        jobs.map(|job| serde_json::from_slice::<(usize,)>(&job.arguments).expect("a piece").0).collect()
+        jobs.map(|job| quark_actors::decode::<(usize,)>(&job.arguments).expect("a piece").0).collect()
     }
 
     async fn outwait(&self, id: &'static str) {
