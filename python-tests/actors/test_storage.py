@@ -10,6 +10,7 @@ import pytest
 
 import quark
 from quark import _quark, blocking
+from quark._values.shapes import BLANK
 from cart_silos import Cart, HotCart, Process
 from support import LIMIT, OwnRedis, until
 
@@ -119,7 +120,7 @@ async def test_an_answered_change_survives_a_kill(storage: str, cluster_name: st
                 assert await client.actor(Cart, "ann").add("apple") == count
                 await process.kill()
     stored = _quark.Store(storage, cluster_name).load("Cart", "ann")
-    assert stored is not None and stored[-1] == b'{"items":{"apple":2}}'
+    assert stored is not None and stored[-1] == BLANK + b'{"items":{"apple":2}}'
 
 
 async def test_with_overlapping_saves_a_kill_loses_no_answered_call_and_each_key_takes_effect_once(

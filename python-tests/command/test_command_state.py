@@ -175,7 +175,7 @@ def test_a_whole_cluster_moves_to_another_kind_of_store(url: str, kind: str, clu
     assert states("export", *new) == lines
     with start(server, Shop, Cart) as silo:
         assert silo.actor(Shop, "1", idempotency_key="order 17").sell(2500) == 2500
-        assert silo.actor(Shop, "1").look() == [1, [{"number": 2499}], [[["ü\0", 2499], 2499]]]
+        assert silo.actor(Shop, "1").look() == (1, [{"number": 2499}], [(("ü\0", 2499), 2499)])
         asyncio.run(until("the messages have arrived", lambda: silo.actor(Cart, "ann").add("apple", 0) == 2501))
     assert "1 kept (a log is replaced only as a whole" in states("import", "--replace", *new, input=lines.splitlines()[2])
     assert states("import", *old, input=lines.replace('"position":2499', '"position":2500')).startswith("2 imported, 5003 kept")
