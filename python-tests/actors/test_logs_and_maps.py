@@ -90,7 +90,7 @@ async def test_a_log_is_stored_with_its_turn_and_keeps_its_positions(silo: quark
         room.deactivate()
         return room.lines.start, room.lines.end, await room.lines.read(None, 9), await room.lines.read(2, 1), await room.lines.last(2)
 
-    assert await room.run(script(own_writes)) == [1, 4, ["b", "c", "d"], ["c"], ["c", "d"]]
+    assert await room.run(script(own_writes)) == (1, 4, ["b", "c", "d"], ["c"], ["c", "d"])
     await fails(room, lambda room: (room.lines.append("lost"), 1 / 0), "ZeroDivisionError")
     assert await room.run(script(lambda room: room.lines.last(9))) == ["b", "c", "d"]
     assert await room.beside(script(lambda room: room.lines.read(4, 9))) == []
@@ -127,9 +127,9 @@ async def test_a_value_of_a_map_that_a_turn_changes_in_place_is_stored(silo: qua
     await room.run(script(enter))
     await fails(room, change_and_fail, "no")
     assert await room.run(script(change)) == "gone"
-    assert await room.beside(script(said)) == [["ann", 11], ["bob", 102]]
+    assert await room.beside(script(said)) == [("ann", 11), ("bob", 102)]
     await room.run(script(lambda room: (room.members.clear(), room.members.__setitem__("joe", Member("Joe")))))
-    assert await room.run(script(said)) == [["joe", 0]]
+    assert await room.run(script(said)) == [("joe", 0)]
 
 
 async def test_a_change_of_a_value_that_was_read_outside_of_a_turn_is_reported(silo: quark.Silo, caplog: pytest.LogCaptureFixture):
@@ -280,9 +280,9 @@ async def test_a_collection_is_renamed_and_upgraded_and_keeps_unknown_fields(clu
     await with_class(Room, lambda room: room.run(script(lambda room: (room.lines.append("a"), room.members.__setitem__("ann", Member("Ann", 3))))))
     assert await with_class(Later, lambda room: room.change()) == [["a"], ["b", "c"]]
     assert await with_class(Later, lambda room: take(room.history.follow(start=0), 1)) == [(0, ["a"])]
-    assert await with_class(Room, lambda room: room.run(script(lambda room: room.members.get("ann")))) == {"name": "Anne", "said": 3}
+    assert await with_class(Room, lambda room: room.run(script(lambda room: room.members.get("ann")))) == Member("Anne", 3)
     await with_class(Later, lambda room: room.replace())
-    assert await with_class(Room, lambda room: room.run(script(lambda room: room.members.get("ann")))) == {"name": "Anna", "said": 3}
+    assert await with_class(Room, lambda room: room.run(script(lambda room: room.members.get("ann")))) == Member("Anna", 3)
     await with_class(Room, lambda room: fails(room, lambda room: room.lines.last(1), "the stored value has schema 2"))
 
 
