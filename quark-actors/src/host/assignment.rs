@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quark_core::host::{self, Activity, RequestScope, RetryAdvice};
-use quark_core::{Error, ErrorKind, Request, Result, Text};
+use quark_core::{Delivered, Error, ErrorKind, Request, Result, Text};
 
 use super::assignment_handle::{AssignmentHandle, guarded};
 use super::cancellation::Cancellation;
@@ -718,6 +718,10 @@ impl<H: Host> HostAssignment<H> {
             Role::Reminder(_) | Role::Message(_) => true,
             role => matches!(role, Role::Interleaved(run) if run.job().is_some()),
         };
+        // The method has run, so this must not look like a rejection of its arguments, which would hold the work.
+        if is_repeated && !failure.is_refusal && failure.error.kind() == ErrorKind::InvalidArgument {
+            failure.error = failure.error.clone().with_delivered(Delivered::Yes);
+        }
         // A timer or a reminder has nobody to refuse.
         if failure.is_on_purpose() && !matches!(self.role, Role::Timer(_) | Role::Reminder(_)) {
             // A failed step is final like a refusal, but its job counts as an error.
