@@ -354,7 +354,7 @@ async def test_a_renamed_branch_of_an_undecided_race_holds_a_strict_job_and_warn
         if is_strict:
             assert 'may repeat "payment/card/charge"' in (await job.info()).error
             name = "card"
-            await quark_cluster.advance(DAY)
+            await asyncio.to_thread(job._find().retry, None, False)
         else:
             await until("the warning", lambda: 'may repeat "payment/card/charge"' in caplog.text)
         await job.result(LIMIT)

@@ -229,8 +229,8 @@ async def test_a_traceback_is_limited_quotes_no_secret_and_belongs_to_the_last_f
     catalog = quark._quark.Catalog(quark._quark.Store(storage, "quark"))
     of_long, of_unfit, of_hangs = (catalog.story(job.id)[1]["traceback"] for job in jobs)
     assert ", in long\n" in of_long and len(of_long) < 16_500 and "bytes left out" in of_long
-    assert "cannot be stored" in of_unfit and "s3cret" not in of_unfit and "direct cause" not in of_unfit
-    assert of_hangs is None
+    assert "cannot be stored" in (story := repr(catalog.story(jobs[1].id))) and "s3cret" not in story
+    assert of_unfit is of_hangs is None
 
 
 def test_a_list_has_arguments_attempts_and_backoffs_and_stops_on_a_terminal(office, storage):

@@ -426,6 +426,7 @@ class Step(_Entry[_Result]):
 
     def _result(self, data: bytes) -> _Result:
         if self._work.unfit is not None:
+            self._level.actor._quark_runner.note_failure(self._level.job, TypeError(self._work.unfit), False)
             raise NewMisfit(self._work.unfit)
         result: _Result = self._work.returned(super()._result(data))
         return result
