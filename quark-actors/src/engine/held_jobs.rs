@@ -32,7 +32,7 @@ use crate::storage::jobs::{FoundTask, JobClass, JobQuery, JobRow};
 /// The number of jobs that are read at a time.
 const PAGE: usize = 1_000;
 /// The time until a look is repeated that may have been too early, or whose tries may have failed.
-const SECOND_LOOK: Duration = Duration::from_secs(10);
+const SECOND_LOOK: Duration = Duration::from_secs(5);
 /// The least pause between two looks, and how many times as long as a look it is at least.
 const PAUSE: (Duration, u32) = (Duration::from_millis(100), 5);
 /// The pause before a task is tried again whose id has had a round on this silo.
@@ -114,10 +114,10 @@ impl HeldJobs {
             if next_look.is_some_and(|time| time <= Instant::now()) {
                 let began = Instant::now();
                 let is_done = self.look().await == Ok(false) && !has_new_view;
-                next_look = (!is_done).then(|| Instant::now() + SECOND_LOOK);
                 if !self.context.options().clock.is_test_clock() {
                     earliest_look = Instant::now() + PAUSE.0.max(PAUSE.1 * began.elapsed());
                 }
+                next_look = (!is_done).then(|| earliest_look.max(Instant::now() + SECOND_LOOK));
             }
         }
     }
