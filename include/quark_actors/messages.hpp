@@ -86,11 +86,12 @@ struct Post {
         return use(&first), Result<void>();
     }
 
-    /// Calls the letter's method with a key.
+    /// Calls the letter's method with a key. The arguments lose their shape, because the receiver may be a handler of bytes.
     static Result<std::string> call(const Letter &letter, const OwnSilo &silo, std::string_view key, Timeout timeout) {
         if (letter.problem_) return *letter.problem_;
         const Letter::Content &to = letter.first_;
-        const Result<Bytes> reply = silo.try_call_with_key(key, to.actor_type, to.actor_id, to.method, to.arguments, timeout);
+        const BytesView arguments(Shaped::of(to.arguments).data);
+        const Result<Bytes> reply = silo.try_call_with_key(key, to.actor_type, to.actor_id, to.method, arguments, timeout);
         return reply ? Result<std::string>(reply->str()) : reply.error();
     }
 
