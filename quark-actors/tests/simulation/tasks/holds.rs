@@ -44,6 +44,7 @@ pub(super) fn task(book: &Arc<Book>, silo: SiloId) -> Task {
     let book = book.clone();
     Task::new("Picky", move |job, piece, has_child| run(book.clone(), silo, job, piece, has_child))
         .retry_policy(policy().attempts(1))
+        .timeout(TIMEOUT)
 }
 
 impl Starter<'_> {
@@ -51,7 +52,7 @@ impl Starter<'_> {
     pub(super) async fn hold(&self) -> Result<(), String> {
         sleep(up_to(millis(2_000))).await;
         let (piece, has_child) = (self.book.add(|_| ()), one_in(2));
-        let letter = |piece: usize| Letter::task("Picky", (piece, has_child)).id("x").timeout(TIMEOUT);
+        let letter = |piece: usize| Letter::task("Picky", (piece, has_child)).id("x");
         let tries = || self.book.unfit.lock().unwrap()[&piece].clone();
         self.book.unfit.lock().unwrap().insert(piece, Vec::new());
         let job = self.jobs[1].job(self.start(letter(piece)).await?.id().clone());
