@@ -70,6 +70,7 @@ def _encoded(options: Options, name: str, word: str, takes_as_string: Callable[[
         return text.strip() if is_file else text
     if (is_file or _looks_like_json(text)) and not takes_as_string(text):
         advice = """write true, false or null, and a string in straight double quotes, as in '"False"'"""
+        advice = "the file must have one value of JSON, and nothing around it" if is_file else advice
         raise options.refused(output.printable(f"{name}, {shortened(word)}, is not JSON ({flaw}); {advice}"))
     return json.dumps(text, ensure_ascii=False)
 
