@@ -99,7 +99,7 @@ def test_the_caller_gets_the_exception_wherever_it_is_raised(way):
         inline_failing("mail")
 
     @quark.task
-    def outer() -> None:
+    def outer() -> bool:
         if way == "start":
             inline_failing.start("mail")
         elif way == "step":
@@ -108,7 +108,7 @@ def test_the_caller_gets_the_exception_wherever_it_is_raised(way):
             quark.step("send", inline_failing, "mail").blocking()
         elif way == "assertion":
             pytest.fail("mail")
-        return threading.Lock() if way == "result" else None
+        return threading.Lock() if way == "result" else True
 
     kind = {"result": TypeError, "assertion": pytest.fail.Exception}.get(way, KeyError)
     with pytest.raises(kind, match="mail|cannot be stored"):
