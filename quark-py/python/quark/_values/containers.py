@@ -261,9 +261,10 @@ class Entries(Container):
     def put_together(self, data: bytes, facts: Facts) -> Any:
         found, told = self.create(), facts or {}
         if "factory" in told and isinstance(found, defaultdict):
-            found.default_factory = told["factory"] and classes.called(told["factory"])
-            if told["factory"] and found.default_factory is None:
+            factory = told["factory"] and classes.called(told["factory"])
+            if told["factory"] and factory is None:
                 raise classes.unknown(told["factory"])
+            found = self.cls(factory)
         is_pairs = data[0] in self.codec.list_starts and ("pairs" in told or not (self._has_simple_keys and self.codec.is_json))
         for key, item, inner in self._pairs(data, facts) if is_pairs else self._members(data, facts):
             try:
