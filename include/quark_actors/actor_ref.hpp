@@ -36,7 +36,7 @@ public:
     auto try_call(M method, Given &&...arguments) const -> Result<typename detail::SignatureOf<M>::Value> {
         Result<std::string_view> name = detail::name_of<A>(method);
         if (!name) return name.error();
-        Result<std::string> encoded = detail::encode_call<A>(method, std::forward<Given>(arguments)...);
+        Result<std::string> encoded = encode(method, std::forward<Given>(arguments)...);
         if (!encoded) return encoded.error();
         return decode<typename detail::SignatureOf<M>::Value>(call_(caller_, key_, id_, *name, *encoded, timeout_));
     }
@@ -49,7 +49,7 @@ public:
         auto end = [function = std::move(function)](Result<Bytes> reply) mutable { function(decode<Value>(reply)); };
         Result<std::string_view> name = detail::name_of<A>(method);
         if (!name) return end(name.error());
-        Result<std::string> encoded = detail::encode_call<A>(method, std::forward<Given>(arguments)...);
+        Result<std::string> encoded = encode(method, std::forward<Given>(arguments)...);
         if (!encoded) return end(encoded.error());
         // std::function requires a copyable callable.
         auto shared = std::make_shared<decltype(end)>(std::move(end));
@@ -65,7 +65,7 @@ public:
         if (key_.is_wanted) return key_.unusable("an answer in parts");
         Result<std::string_view> name = detail::name_of<A>(method);
         if (!name) return name.error();
-        Result<std::string> encoded = detail::encode_call<A>(method, std::forward<Given>(arguments)...);
+        Result<std::string> encoded = encode(method, std::forward<Given>(arguments)...);
         if (!encoded) return encoded.error();
         Result<Parts> parts = parts_(caller_, id_, *name, *encoded, timeout_);
         if (!parts) return parts.error();
@@ -90,7 +90,7 @@ public:
         if (key_.is_wanted) return key_.unusable("a one-way call");
         Result<std::string_view> name = detail::name_of<A>(method);
         if (!name) return name.error();
-        Result<std::string> encoded = detail::encode_call<A>(method, std::forward<Given>(arguments)...);
+        Result<std::string> encoded = encode(method, std::forward<Given>(arguments)...);
         if (!encoded) return encoded.error();
         return notify_(caller_, id_, *name, *encoded, timeout_);
     }
@@ -142,6 +142,14 @@ private:
             return text ? detail::invalid("idempotency_key", '"' + *text + '"', why) : detail::invalid("retry", "true", why);
         }
     };
+
+    /// A call has no shape, because it names no encoding, and so a handler of bytes would get that.
+    template <class M, class... Given>
+    static Result<std::string> encode(M method, Given &&...arguments) {
+        Result<std::string> encoded = detail::encode_call<A>(method, std::forward<Given>(arguments)...);
+        if (!encoded || !detail::Shapes<typename A::EncodingType>::are_used) return encoded;
+        return std::string(detail::Shaped::of(*encoded).data);
+    }
 
     template <class Value>
     static Result<Value> decode(const Result<Bytes> &reply) {

@@ -6,7 +6,6 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quark_actors::messages::{ListedMessage, Listing, Selection, StoredMessages};
 use quark_actors::storage::ActorKey;
-use quark_core::shaped;
 
 use crate::base::errors::OrRaise as _;
 use crate::commands::state_command::Store;
@@ -29,9 +28,8 @@ pub(crate) type Row<'py> = (
 );
 
 pub(crate) fn row<'py>(py: Python<'py>, message: &ListedMessage) -> Row<'py> {
-    let (encoding, arguments) = message
-        .arguments()
-        .map_or(("", &[][..]), |(encoding, bytes)| (encoding, shaped::data_in(encoding, bytes)));
+    let (encoding, arguments) =
+        message.arguments().map_or(("", &[][..]), |(encoding, bytes)| (encoding, bytes));
     let status = match () {
         () if message.is_set_aside() => "aside",
         () if message.is_running() => "running",

@@ -350,11 +350,15 @@ impl Listing {
 pub struct ListedMessage {
     work: StoredWork,
     sender: Option<ActorKey>,
+    /// Without their shape.
+    arguments: Bytes,
 }
 
 impl ListedMessage {
     pub(crate) fn new(work: StoredWork) -> Self {
-        Self { sender: work.sender(), work }
+        let arguments =
+            quark_core::shaped::into_data_in(&work.body().encoding, work.body().arguments.clone());
+        Self { sender: work.sender(), arguments, work }
     }
 
     /// Returns its id, which is also its operation id.
@@ -380,7 +384,7 @@ impl ListedMessage {
     pub fn arguments(&self) -> Option<(&str, &Bytes)> {
         Some(self.work.body())
             .filter(|body| !body.method.is_empty())
-            .map(|body| (body.encoding.as_str(), &body.arguments))
+            .map(|body| (body.encoding.as_str(), &self.arguments))
     }
 
     /// Returns its sender; `None` if it came from outside of actors, or is an `on_error`.

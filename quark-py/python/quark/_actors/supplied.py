@@ -7,6 +7,7 @@ A wrapper with ``*args`` and ``**kwargs`` does not show what it adds, so the ann
    is assumed if the type cannot be stored, and otherwise if the arguments fit only so.
 """
 
+import contextlib
 import inspect
 import itertools
 from collections.abc import Collection, Mapping, Sequence
@@ -40,11 +41,19 @@ class Supplied:
 
     def encoder(self, has_names: bool = True) -> Encode:
         encoders = {way: (way.encoder(has_names=False), way.encoder(has_names)) for way in self._ways}
+        decoders = {way: way.decoder() for way in self._ways}
 
-        def payload(values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-            way = self.of_call(values, names)
+        def encoded(way: Parameters, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
             # Names that are only guessed could send an argument to another parameter than its position does.
             return encoders[way][way.is_complete(values, names)](values, names)
+
+        def payload(values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
+            ways = [way for way in self._ways if way.takes(values, names)] or [self._all]
+            for way in ways if len(ways) > 1 else ():
+                with contextlib.suppress(TypeError, ArgumentsError):
+                    decoders[way](data := encoded(way, values, names))
+                    return data
+            return encoded(ways[0], values, names)
 
         return payload
 
