@@ -61,7 +61,7 @@ def test_a_decorator_supplies_an_argument(quark_cluster, function, caplog):
         assert [job.result(LIMIT) for job in jobs] == [bill(Order(7), "!")] * 3 == ["7! in session"] * 3
         with pytest.raises(quark.InvalidArgumentError, match="order is missing; if a decorator supplies it"):
             bill.start(note="!")
-    assert function is first or not caplog.text
+    assert not caplog.text
 
 
 def test_without_a_decorator_each_argument_is_required(quark_cluster):
@@ -80,16 +80,15 @@ def test_an_iterable_is_a_list(quark_cluster):
             total.start(["one"], [], [])
 
 
-def test_an_annotation_for_type_checkers_gives_plain_data_and_a_warning_if_that_differs(quark_cluster, caplog):
+def test_an_annotation_for_type_checkers_counts_as_none(quark_cluster, caplog):
     @quark.task
     def rounded(order: "Order", context: "Optional[Context]") -> "list[Context]":
         return [order.number, context]
 
     with quark_cluster.worker(tasks=[rounded]):
         assert rounded.start(Order(7), {"prec": 2}).result(LIMIT) == [7, {"prec": 2}]
-        assert caplog.messages == []
-        assert rounded.start(Order(7), Order(8)).result(LIMIT) == [7, {"number": 8}]
-    assert "rounded: context: " in caplog.text
+        assert rounded.start(Order(7), Order(8)).result(LIMIT) == [7, Order(8)]
+    assert caplog.messages == []
 
 
 def test_a_file_may_be_imported_by_two_spellings_of_its_path(tmp_path):
