@@ -268,7 +268,7 @@ async def test_the_command_lists_shows_cancels_and_retries(quark_cluster, tmp_pa
         assert await failed.status() != "failed", "also before its silo has noticed the retry"
         await quark_cluster.advance(20)
         assert (await failed.result(), runs) == (5, ["first", runs[1], runs[1]])
-        assert [step["status"] for step in json.loads(await jobs("show", waiting.id, "--json"))["steps"]] == ["undone", "cancelled"]
+        assert [step["status"] for step in json.loads(await jobs("show", waiting.id, "--json"))["steps"]] == ["undo_sent", "cancelled"]
         for words, problem in [(["retry", waiting.id], "is cancelled"), (["cancel", failed.id], "has ended already"), (["show", "7"], "is no id")]:
             ended = await asyncio.to_thread(run, "jobs", *words, "--storage", storage)
             assert ended.returncode != 0 and problem in str(ended.stderr)

@@ -309,4 +309,4 @@ async def test_the_view_of_steps_tells_what_has_become_of_each(quark_cluster, po
         await job.cancel()
         steps = await seen()
         assert {step.name: (step.status, None) for step in await job.steps()} == steps
-        assert steps["take"][0] == "undone"
+        assert steps["take"][0] == "undo_sent"

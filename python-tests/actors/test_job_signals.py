@@ -21,8 +21,8 @@ async def signals_side_by_side() -> list:
 
 
 @quark.task
-async def signals_gate(takes_one: bool) -> None:
-    await (quark.until("one", signal="event") if takes_one else quark.until("event"))
+async def signals_gate(names_signal: bool) -> None:
+    await (quark.until("one", signal="event") if names_signal else quark.until("event"))
     await quark.until("end")
 
 
@@ -31,14 +31,14 @@ TASKS = [signals_rounds, signals_side_by_side, signals_gate]
 
 async def test_waits_take_signals_in_order_and_one_for_each_key(quark_cluster, each_store):
     async with quark_cluster.silo("a", tasks=TASKS, **each_store):
-        job = await signals_rounds.using(id=7).astart(3)
+        job = await signals_rounds.using(id=7).astart(2)
         for _ in range(2):
             assert await signals_rounds.using(id=7).asignal("review", {"a": 1, "b": 2}, idempotency_key="k")
         with pytest.raises(quark.InvalidArgumentError, match="idempotency_key: .* with another value"):
             await job.signal("review", "other", idempotency_key="k")
         await job.signal("review", "y")
         await job.signal("review", "z", idempotency_key="last")
-        assert await job.result(LIMIT) == [{"a": 1, "b": 2}, {"a": 1, "b": 2}, "y", "z"]
+        assert await job.result(LIMIT) == [{"a": 1, "b": 2}, "y", "z"]
         assert (await job.info()).unread_signals == ()
         await job.signal("review", "z", idempotency_key="last")
         with pytest.raises(quark.InvalidArgumentError, match="has ended as done"):
@@ -119,21 +119,16 @@ async def test_a_signal_in_the_last_moment_of_a_run_is_not_dropped_in_silence(qu
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("takes_one", [True, False])
-async def test_beyond_a_thousand_unread_signals_one_is_refused_or_dropped_aloud(quark_cluster, caplog, takes_one):
+@pytest.mark.parametrize("names_signal", [True, False])
+async def test_beyond_a_thousand_unread_signals_one_is_refused(quark_cluster, names_signal):
     async with quark_cluster.silo("a", tasks=TASKS):
-        job = await signals_gate.astart(takes_one)
+        job = await signals_gate.astart(names_signal)
         await job.signal("event")
         await quark_cluster.advance(60)
-    for _ in range(1000 if takes_one else 999):
+    for _ in range(1000):
         await job.signal("event")
-    assert "is dropped" not in caplog.text
-    if takes_one:
-        with pytest.raises(quark.OverloadedError, match='1000 unread signals "event"'):
-            await job.signal("event")
-    else:
+    with pytest.raises(quark.OverloadedError, match='1000 unread signals "event"'):
         await job.signal("event")
-        await until("the warning", lambda: "a signal is dropped" in caplog.text)
     await job.signal("end")
 
 

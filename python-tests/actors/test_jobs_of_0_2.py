@@ -51,10 +51,14 @@ ENDED = {
     ("done", "simple"): SIMPLE,
     ("queued", "simple"): SIMPLE,
     ("refused", "refuse"): ("refused", Declined, ["first"]),
-    ("failed with undos", "saga"): ("failed", quark.JobFailed, ["reserve: undone", "pay: undone", "ship: failed"]),
-    ("unknown outcome", "saga"): ("failed", quark.JobFailed, ["reserve: undone", "pay: failed"]),
+    ("failed with undos", "saga"): (
+        "failed",
+        quark.JobFailed,
+        ["reserve: undo_sent", "pay: undo_sent", "ship: failed"],
+    ),
+    ("unknown outcome", "saga"): ("failed", quark.JobFailed, ["reserve: undo_sent", "pay: failed"]),
     **{
-        (name, "saga"): ("cancelled", quark.JobCancelled, ["reserve: undone", "pay: undone", "noted: cancelled"])
+        (name, "saga"): ("cancelled", quark.JobCancelled, ["reserve: undo_sent", "pay: undo_sent", "noted: cancelled"])
         for name in ("cancelled", "cancellation in inbox")
     },
     **{

@@ -132,7 +132,7 @@ async def test_a_loser_is_compensated_once_and_stays_closed_through_a_later_retr
         assert [run for run in runs if run != "mail"] == ["hold", "fee", "charge", "refund fee", "refund hold"]
         assert await statuses(job) == {
             **dict.fromkeys(["pay", "pay/transfer", "mail"], "done"),
-            **dict.fromkeys(["pay/card/hold", "pay/card/fee"], "undone"),
+            **dict.fromkeys(["pay/card/hold", "pay/card/fee"], "undo_sent"),
             "pay/card/charge": "cancelled",
         }
 
@@ -425,16 +425,16 @@ async def test_a_retry_resumes_a_race_whose_error_the_code_has_converted(cluster
     assert (await job.result(LIMIT), runs.count("reserve")) == ("card", 1)
 
 
-async def test_a_retry_skips_a_signal_that_has_failed_its_race(cluster):
+async def test_a_signal_that_does_not_fit_holds_its_race_until_one_wins_in_its_place(cluster):
     async def script():
         return (await quark.race("r", quark.until("price").returns(int), quark.sleep("deadline", DAY))).value
 
     job = await start(script)
     await job.signal("price", "cheap")
-    await fails(job, "r/price")
-    await retry(cluster.url)
-    await cluster.advance(60)
+    await cluster.advance(2 * DAY)
+    assert 'does not fit the wait "r/price"' in (await job.info()).error
     await job.signal("price", 7)
+    await cluster.advance(600)
     assert await job.result(LIMIT) == 7
 
 

@@ -7,6 +7,7 @@ import pytest
 
 import quark
 from boxes import each_store  # noqa: F401
+from command_for_tests import printed
 from quark.admin import Admin
 from support import LIMIT, eventually, until
 
@@ -126,3 +127,101 @@ async def test_a_successor_that_is_started_after_the_end_of_a_cancelled_job_is_c
 
         await eventually(is_cancelled)
     assert rounds == [0]
+
+
+@quark.task
+async def metering() -> None:
+    rounds.append(await quark.until("next", signal="usage"))
+    await metering.using(id="ann", if_exists="replace").astart()
+
+
+METER = metering.using(id="ann")
+
+
+@pytest.mark.parametrize("by", ["handle", "command"])
+async def test_cancelling_a_job_that_has_ended_ends_its_loop_and_no_other(quark_cluster, each_store, by):
+    async with quark_cluster.silo("a", tasks=[metering], **each_store):
+        first = await METER.astart()
+        for usage in range(3):
+            await METER.asignal("usage", usage)
+        await until("three rounds", lambda: len(rounds) == 3)
+        await quark_cluster.advance(30)
+        newest, other = await quark.last_job(METER), await METER.astart()
+        if by == "handle":
+            await first.cancel()
+        else:
+            where = "--storage", each_store["storage"], "--cluster", each_store["cluster"]
+            await asyncio.to_thread(printed, "jobs", "cancel", first.id, *where)
+            await quark_cluster.advance(30)
+        assert [await ended(job) for job in (first, newest)] == ["done", "cancelled"]
+        await first.cancel()
+        await METER.asignal("usage", "for the other")
+        assert await ended(other) == "done"
+
+
+async def test_cancelling_a_successor_cancels_the_job_that_has_started_it(quark_cluster):
+    async with quark_cluster.silo("a", tasks=[polling]):
+        job = await ANN.astart("basic", "replace")
+        await (await with_successor(job)).cancel()
+        assert (await ended(job), (await job.info()).error) == ("cancelled", "was cancelled with its loop")
+
+
+async def test_a_parent_that_cancels_its_child_ends_the_loop_of_that(quark_cluster):
+    @quark.task
+    async def overseeing() -> None:
+        await quark.step("poll", ANN, "basic", "replace")
+
+    async with quark_cluster.silo("a", tasks=[polling, overseeing]):
+        parent = await overseeing.astart()
+        await until("the child", lambda: rounds)
+        successor = await with_successor(await quark.last_job(ANN))
+        await parent.cancel()
+        assert await ended(successor) == "cancelled"
+
+
+@pytest.mark.parametrize("ways", ["id handle", "handle id", "handle handle"])
+async def test_the_key_of_a_signal_counts_once_for_a_loop(quark_cluster, each_store, ways):
+    async with quark_cluster.silo("a", tasks=[metering], **each_store):
+        await METER.astart()
+        for number, way in enumerate(ways.split()):
+            send = METER.asignal if way == "id" else (await quark.last_job(METER)).signal
+            await send("usage", "once", idempotency_key="event")
+            await METER.asignal("usage", number)
+            await until("its round", lambda number=number: number in rounds)
+            await quark_cluster.advance(30)
+    assert rounds == ["once", 0, 1]
+
+
+async def test_jobs_of_one_id_that_are_no_loop_each_take_a_key_through_their_handles(quark_cluster):
+    async with quark_cluster.silo("a", tasks=[polling]):
+        for job in [await ANN.astart(plan, "queue") for plan in "ab"]:
+            for name in ("restart", "end"):
+                await job.signal(name, idempotency_key="same")
+            assert await ended(job) == "done"
+
+
+async def test_a_job_that_starts_its_id_with_skip_and_a_delay_has_one_successor(quark_cluster, each_store):
+    @quark.task
+    def ensuring(number: int) -> None:
+        rounds.append(number)
+        for _ in range(2 * (number < 2)):
+            ensuring.using(id=7, if_exists="skip", delay=0.2).start(number + 1)
+
+    async with quark_cluster.silo("a", tasks=[ensuring], **each_store):
+        await ensuring.using(id=7).astart(0)
+        await until("the last round", lambda: 2 in rounds)
+        await quark_cluster.advance(60)
+    assert rounds == [0, 1, 2]
+
+
+async def test_such_a_start_without_a_delay_fails_its_job_at_once_and_names_replace(quark_cluster):
+    @quark.task
+    def hasty() -> None:
+        rounds.append("run")
+        hasty.using(id=7, if_exists="skip").start()
+
+    async with quark_cluster.silo("a", tasks=[hasty]):
+        job = await hasty.using(id=7).astart()
+        with pytest.raises(quark.JobFailed, match='if_exists="skip": .* use "replace"'):
+            await job.result(LIMIT)
+    assert rounds == ["run"]

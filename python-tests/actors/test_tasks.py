@@ -309,11 +309,6 @@ async def test_a_signal_reaches_the_oldest_job_of_an_id_before_or_during_its_wai
             with pytest.raises(quark.InvalidArgumentError, match="has ended as done"):
                 await third.signal("paid")
 
-            wrong = await buy.astart()
-            await wrong.signal("paid", "yes")
-            with pytest.raises(quark.JobFailed, match="the signal 'paid'.*does not fit"):
-                await wrong.result(LIMIT)
-
 
 async def test_tasks_are_children_and_undos_of_each_other_in_one_slot(quark_cluster, store):
     runs = []
@@ -479,7 +474,7 @@ async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quar
 
     async with quark_cluster.silo("a", tasks=[waits, double_of], actors=[Cart]) as silo:
         job = await waits.astart()
-        with pytest.raises(quark.JobFailed, match=r"within the task waits.*quark\.step"):
+        with pytest.raises(quark.JobFailed, match="while a task keeps its slot.*child step"):
             await job.result(LIMIT)
         with pytest.raises(quark.HandlerFailedError, match="within a turn, use self.enqueue: double_of.start"):
             await silo.actor(Cart, "ann").add()

@@ -54,7 +54,7 @@ MESSAGES = {"intake", *TO_ACTORS}
 # name.
 QUEUED = ("queued", None, [])
 WAITS = ("waiting", None, ["first", "go: waiting"])
-UNDONE = ["reserve: undone", "pay: undone"]
+UNDONE = ["reserve: undo_sent", "pay: undo_sent"]
 
 
 def noted(*labels):

@@ -6,6 +6,7 @@ import pytest
 
 import quark
 from boxes import each_store  # noqa: F401
+from quark.admin import Admin
 from support import LIMIT, until
 
 successors = []
@@ -119,7 +120,7 @@ async def test_a_second_approval_is_reported_and_approves_no_successor(quark_clu
 
 
 @pytest.mark.parametrize("signal", [None, "approved"])
-async def test_one_approval_for_two_waits_causes_a_warning_whose_advice_helps(quark_cluster, caplog, signal):
+async def test_one_approval_ends_one_of_two_waits(quark_cluster, signal):
     async def tool():
         return bool(await quark.until("approved", signal=signal, timeout=60))
 
@@ -131,28 +132,67 @@ async def test_one_approval_for_two_waits_causes_a_warning_whose_advice_helps(qu
         job = await two_tools.astart()
         await job.signal("approved")
         await quark_cluster.advance(120)
-        assert await job.result(LIMIT) == (1 if signal else 2)
-    await until("the log", lambda: ("one signal has ended two waits" in caplog.text) == (signal is None))
+        assert await job.result(LIMIT) == 1
+
+
+refunds = []
+
+
+@quark.task
+def refund_seats() -> None:
+    refunds.append("refund")
+
+
+def booking(kind: type, signal=None):
+    """Returns a version of a task that waits twice for a value of this type."""
+
+    async def run() -> list:
+        await quark.step("charge", int).undo(refund_seats)
+        first = await quark.until("seats", signal=signal, timeout=600).returns(kind)
+        return [first, await quark.until("more", signal="seats", timeout=600).returns(kind)]
+
+    return quark.task(name="booking")(run)
+
+
+async def held_by_signal(cluster, task):
+    job = await task.astart()
+    await job.signal("seats", "five")
+    await cluster.advance(hours=1)
+    info = await job.info()
+    assert (info.status, info.unread_signals, refunds) == ("waiting", ("seats",), [])
+    assert info.error.startswith('a signal does not fit the wait "seats"; send one that fits')
+    return job
 
 
 @pytest.mark.parametrize("signal", [None, "seats"])
-@pytest.mark.parametrize("is_fixed", [False, True])
-async def test_a_retry_skips_a_signal_that_still_does_not_fit(quark_cluster, signal, is_fixed):
-    kind = int
-
-    @quark.task
-    async def booking() -> str:
-        return str(await quark.until("seats", signal=signal, timeout=600).returns(kind))
-
-    async with quark_cluster.silo("a", tasks=[booking]):
-        job = await booking.astart()
-        await quark_cluster.advance(30)
-        await job.signal("seats", "five")
+async def test_a_signal_that_does_not_fit_holds_its_job_until_one_fits_even_after_the_timeout(quark_cluster, signal):
+    async with quark_cluster.silo("a", tasks=[task := booking(int, signal), refund_seats]):
+        job = await held_by_signal(quark_cluster, task)
+        await job.signal("seats", 5)
         await quark_cluster.advance(hours=1)
-        assert await job.status() == "failed"
-        kind = str if is_fixed else int
-        await asyncio.to_thread(job._find().retry, None, False)  # As `quark jobs retry` does.
+        assert (await job.result(LIMIT), await unread(job)) == ([5, None], ("seats",))
+
+
+async def test_a_signal_that_has_not_fitted_is_taken_after_a_fix(quark_cluster):
+    async with quark_cluster.silo("a", tasks=[task := booking(int), refund_seats]):
+        job = await held_by_signal(quark_cluster, task)
+    async with quark_cluster.silo("b", tasks=[booking(str), refund_seats]):
+        await quark_cluster.advance(hours=1)
+        assert (await quark.find_job(job.id).result(LIMIT), await unread(job)) == (["five", None], ())
+
+
+async def test_only_a_retry_with_force_drops_a_signal_that_does_not_fit_and_no_later_one(quark_cluster):
+    async def retry(force):
+        await asyncio.to_thread(Admin(quark_cluster.url).jobs(task, status="problem").retry, force=force)
         await quark_cluster.advance(60)
-        if not is_fixed:
-            await job.signal("seats", 5)
-        assert (await job.result(LIMIT), await unread(job)) == (("five", ()) if is_fixed else ("5", ("seats",)))
+        return (await job.info()).error
+
+    async with quark_cluster.silo("a", tasks=[task := booking(int), refund_seats]):
+        job = await held_by_signal(quark_cluster, task)
+        assert 'the wait "seats"' in await retry(force=False)
+        assert await retry(force=True) is None
+        await job.signal("seats", "six")
+        await quark_cluster.advance(hours=1)
+        assert 'the wait "more"' in (await job.info()).error
+        await retry(force=True)
+        assert (await job.result(LIMIT), await unread(job)) == ([None, None], ("seats",))

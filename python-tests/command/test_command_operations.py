@@ -127,7 +127,8 @@ async def test_an_outage_is_mended_with_the_command(storage):
         assert "503" in (await problems(silo, "one of 10 .*commonest of several causes"))["text"]
         assert re.search(r'"Order/fulfil",error_type="HANDLER_FAILED"} 10\n', silo.metrics_text())
         first = (await quark_("jobs", "causes")).splitlines()[0]
-        assert first == '6 jobs, 3 of them undone: ConnectionError: status 503 for the order # (in the step "ship")'
+        cause = 'ConnectionError: status 503 for the order # (in the step "ship")'
+        assert first == f"6 jobs, 3 of them with compensations sent: {cause}"
         assert (await quark_("jobs", "list", "--argument", "customer-2")).count("Order:") == 1
 
         unasked = await quark_("jobs", "retry", "Order", "--error", "503", by=run)

@@ -265,7 +265,7 @@ def test_a_cancelled_job_shows_its_wait_and_its_undo(shop: Shop) -> None:
     assert (reserve["undo"], reserve["is_wait"], wait["status"], wait["is_wait"]) == (["Stock", "undo", "add"], False, "waiting", True)
     assert shop.post("cancel-job", id=job.id)[0] == 200
     until(lambda: job.status() == "cancelled")
-    assert [step["status"] for step in shop.get("job", id=job.id)["steps"]] == ["undone", "cancelled"]
+    assert [step["status"] for step in shop.get("job", id=job.id)["steps"]] == ["undo_sent", "cancelled"]
 
 
 # Messages and actors
@@ -521,7 +521,7 @@ async def test_in_a_browser_a_job_is_cancelled_and_a_message_dropped(shop: Shop,
         await sees(tab, "cooling off")
         await click(tab, "main button", "Cancel")
         await click(tab, "#confirm")
-        await sees(tab, "undone")
+        await sees(tab, "undo_sent")
         await click(tab, "#timeline a", "Stock/doomed")
         await sees(tab, "[-77]")
         await tab.until("document.querySelectorAll('td button').length == 2")

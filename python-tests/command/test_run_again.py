@@ -6,7 +6,6 @@ import pytest
 
 import quark
 from command_for_tests import CLUSTER, printed, run
-from quark.admin import Admin
 from support import LIMIT
 
 
@@ -58,11 +57,3 @@ async def test_the_command_names_the_signals_that_it_sends_again_or_leaves_them_
 def test_no_other_action_takes_that_flag(tmp_path):
     refused = run("jobs", "retry", "--all", "--without-signals", "--storage", f"sqlite:{tmp_path}/jobs.db")
     assert "--without-signals is not for retry" in refused.stderr
-
-
-async def test_a_signal_that_has_not_fitted_is_skipped_by_the_new_job(quark_cluster, storage):
-    job = await failed_by(quark_cluster, "three")
-    assert (await asyncio.to_thread(Admin(storage, CLUSTER).jobs(publishing).run_again)).done == 1
-    again = await new_job(quark_cluster, job)
-    await again.signal("approved", 3)
-    assert (await again.result(LIMIT), (await again.info()).unread_signals) == (3, ("approved",))

@@ -596,10 +596,8 @@ static void relay(void *nothing, quark_turn_t *job) {
     if (error == NULL && atol(text) == 7) quark_turn_step(job, quark_step_new_sleep("rest", 3600000), NULL, &error);
     if (error != NULL) {
         quark_turn_pass_on(job, error);
-    } else if (is_number(NULL, view_of(text))) {
-        quark_turn_reply(job, view_of(text));
     } else {
-        quark_turn_give_up_on_failure(job), quark_turn_fail(job, "the signal is no number");
+        quark_turn_reply(job, view_of(text));
     }
     quark_jobs_free(jobs), quark_bytes_free(number), quark_bytes_free(id), quark_error_free(error);
 }

@@ -74,7 +74,7 @@ async def a_job_gives_its_result_and_one_that_is_cancelled_sends_its_undos(stage
     with pytest.raises(quark.JobCancelled):
         await job.result(LIMIT)
     await stage.until_stored(6, "card")
-    assert ([step.status for step in await job.steps()][0], stage.stored("card")["count"]) == ("undone", 6)
+    assert ([step.status for step in await job.steps()][0], stage.stored("card")["count"]) == ("undo_sent", 6)
 
 
 @scenario()

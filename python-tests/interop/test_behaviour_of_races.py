@@ -55,7 +55,7 @@ async def a_loser_is_undone_once_and_passes_no_wait_after_a_kill(stage):
     assert {step.name: step.status for step in await job.steps()} == {
         "r": "done",
         "r/stop": "done",
-        "r/work/hold": "undone",
+        "r/work/hold": "undo_sent",
         "r/work/approved": "cancelled",
     }
     assert (stage.stored("card")["count"], (await job.info()).unread_signals) == (2, ("approved",))

@@ -80,6 +80,15 @@ async def waits_take_the_signals_of_one_name_in_turn_and_a_repeated_one_once(sta
 
 
 @scenario()
+async def a_wait_with_the_name_of_its_signal_takes_that_too(stage):
+    script = f"@signal=event=60000 @next=x=60000 @next=none=1 {stage.outcomes}"
+    job = await quark.start(stage.client.actor("Probe", "ann").work, script)
+    for value in (5, 6):
+        await job.signal("event", value)
+    await stage.outcomes.are("5 6 none")
+
+
+@scenario()
 async def a_task_is_a_child_with_the_policy_of_its_step(stage):
     async with worker(stage):
         await stage.run(f"job:ann @task=a=40 {stage.outcomes}")

@@ -107,16 +107,17 @@ async def a_task_calls_actors_and_handlers_sends_starts_and_compensates(stage):
 
 
 @scenario(max_tasks=1)
-async def a_retry_skips_a_signal_that_does_not_fit_and_successors_get_the_unread_ones_and_the_options(stage):
+async def a_signal_that_does_not_fit_holds_its_job_and_successors_get_the_unread_ones_and_the_options(stage):
     await start(stage, errand, str(stage.gate))
     await stage.gate.reached()
     first = await start(stage, relay.using(id="line", queue="big", context={"user": "ann"}))
-    for number in ("two", 2, 1, 0):
-        assert await relay.using(id="line").asignal("number", number)
+    await first.signal("number", "two")
     stage.gate.open()
-    with pytest.raises(quark.JobFailed):
-        await first.result()
-    await asyncio.to_thread(first._find().retry, None, False)  # As `quark jobs retry` does.
+    await info_when(first, lambda info: "a signal does not fit" in (info.error or ""))
+    await stage.stop("a")
+    for number in (2, 1, 0):
+        assert await relay.using(id="line").asignal("number", number)
+    await stage.start("b", max_tasks=1)
     while len(done := [job async for job in stage.client.jobs("relay", status="done")]) < 3:
         await asyncio.sleep(0.02)
     assert [await relay.ajob(job.id).result() for job in sorted(done, key=lambda job: job.ended)] == [2, 1, 0]
@@ -283,9 +284,25 @@ async def fails_at_once(stage, word, error):
 
 
 @scenario(max_tasks=1)
-async def a_task_cannot_wait_for_the_result_of_another(stage):
-    other = await start(stage, without_a_worker)
-    await fails_at_once(stage, f"result={other.id}", "would wait for another task")
+async def a_task_cannot_wait_for_the_result_of_another_but_reads_one_that_has_ended(stage):
+    other, ended = await start(stage, without_a_worker), await start(stage, errand)
+    await fails_at_once(stage, f"result={other.id}", "while a task keeps its slot")
+    assert await (await start(stage, errand, f"result={ended.id}")).result() == 1
+
+
+@scenario(max_tasks=1)
+async def a_task_fails_without_a_retry_if_a_method_that_it_has_called_waits_for_a_job(stage):
+    other, rung = await start(stage, without_a_worker), []
+
+    class Bell(quark.Actor[None]):
+        async def ring(self, number: int) -> int:
+            rung.append(number)
+            return await self.silo.job(other.id).result()
+
+    async with quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, actors=[Bell]):
+        with pytest.raises(quark.JobFailed, match="while a task keeps its slot"):
+            await (await start(stage, errand, "deal")).result()
+    assert rung == [1]
 
 
 @scenario(max_tasks=1)

@@ -76,6 +76,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(silos::simulated_network::now, module)?)?;
     module.add_function(wrap_pyfunction!(actors::custom_store::check_store, module)?)?;
     module.add_function(wrap_pyfunction!(actors::custom_store::postgres_schema, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::inherited_context::holds_slot, module)?)?;
     module.add_function(wrap_pyfunction!(actors::inherited_context::note_stored_key, module)?)?;
     module.add_function(wrap_pyfunction!(actors::actor_host::log_tasks, module)?)?;
     module.add_function(wrap_pyfunction!(commands::web_command::require_http_token, module)?)?;

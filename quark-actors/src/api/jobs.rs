@@ -377,8 +377,8 @@ impl JobHandle {
     }
 
     /// Waits until the job has ended, and returns its result. Its error is the job's refusal, a [`JobError`], or `TIMEOUT`,
-    /// after which the job goes on. Without a timeout, it waits through any time without silos. A task that waits for a task gets
-    /// `INVALID_ARGUMENT`.
+    /// after which the job goes on. Without a timeout, it waits through any time without silos. Within a task, and in a method that a
+    /// task has called, it fails with `INVALID_ARGUMENT` unless the job has ended.
     pub async fn result<T: DeserializeOwned>(&self, timeout: Option<Duration>) -> Result<T> {
         let (_, result) = self.shaped_result(timeout).await?;
         read(&result).map_err(|error| {
@@ -399,23 +399,26 @@ impl JobHandle {
     /// The same with the result's [shape](shaped), for a reader that decodes it by its type. Not a stable interface.
     #[doc(hidden)]
     pub async fn shaped_result(&self, timeout: Option<Duration>) -> Result<(String, Bytes)> {
-        self.check_may_wait().await?;
+        if RequestScope::current().is_some_and(|scope| scope.holds_slot()) {
+            return self.result_in_slot().await;
+        }
         let is_known = self.started.is_some_and(|started| started.elapsed() < JUST_STARTED);
         let job = self.jobs.client.outcome(&self.id, is_known, timeout).await?;
         job.outcome().map(|result| (job.body.encoding, result))
     }
 
-    /// Python has the same check in its handles, whose questions carry no context.
-    async fn check_may_wait(&self) -> Result<()> {
-        if RequestScope::current().is_some_and(|scope| scope.is_in_task())
-            && self.record().await?.body.is_task()
-        {
-            let message = "result() within a task would wait for another task, and keep the slot that this may need; make that a child step";
-            return Err(
-                Error::new(ErrorKind::InvalidArgument, message).with_retry_advice(host::RetryAdvice::Never)
+    /// The same for code that keeps the slot of a task, which the job or its children may need. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn result_in_slot(&self) -> Result<(String, Bytes)> {
+        if !self.record().await?.status().has_ended() {
+            let message = format!(
+                "result() would wait for the job {} while a task keeps its slot, which that job may need; make that job a child step of the task",
+                self.id
             );
+            return Err(Error::new(ErrorKind::InvalidArgument, message).with_reason(host::Reason::WaitInSlot));
         }
-        Ok(())
+        let job = self.jobs.client.outcome(&self.id, false, self.jobs.timeout).await?;
+        job.outcome().map(|result| (job.body.encoding, result))
     }
 
     async fn record(&self) -> Result<JobRecord> {
@@ -473,14 +476,14 @@ impl JobHandle {
             .unwrap_or_default())
     }
 
-    /// Cancels the job, unless it has ended. From the return on, no step with an undo and no child begins. The job ends when those
-    /// that have begun have.
+    /// Cancels the job, unless it has ended, and the other open jobs of its loop. From the return on, no step with an undo and no child
+    /// begins. The job ends when those that have begun have.
     pub async fn cancel(&self) -> Result<()> {
         self.jobs.client.about(&self.id, Topic::Cancel, self.jobs.timeout).await.map(drop)
     }
 
-    /// Stores a value with the job, which its wait for the [signal](crate::steps::signal) of this name gets, now or later. Further values are
-    /// kept for [`next_signal`](crate::steps::next_signal). It fails with `INVALID_ARGUMENT` if the job has ended.
+    /// Stores a value with the job, which one wait for the [signal](crate::steps::signal) of this name takes, now or later.
+    /// It fails with `INVALID_ARGUMENT` if the job has ended.
     pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<()> {
         self.signal_encoded(name, encode_shaped("value", &value)?).await
     }

@@ -71,6 +71,7 @@ pub enum Report {
     /// A refusal, or the [`StepFailed`] of an inner step. It is stored.
     Refused(Error),
     /// Any other error. The step is repeated by its policy, and by the advice of the error. For a condition: its value can never be stored.
+    /// For a signal: its value does not fit.
     Failed(Error),
     /// The attempt was interrupted at its timeout.
     TimedOut,
@@ -119,8 +120,6 @@ enum Round {
     /// The time is over, and the condition is tested on what the store has.
     TimingOut,
     Converting,
-    /// The same for a signal that the host returns although it does not fit.
-    ConvertingMisfit,
 }
 
 impl Step {
@@ -319,12 +318,6 @@ impl Step {
         !journal.has_ended(&this.path) && journal.may_be_past(this.number, &this.path)
     }
 
-    /// Says, before the value of a signal is reported, that the job's code will get an error when it reads that. If the job then fails,
-    /// its retry skips the signal.
-    pub fn note_misfit(&self) {
-        *self.0.round.lock().expect("no panic while locked") = Round::ConvertingMisfit;
-    }
-
     /// Sets the message that undoes the attempt which has just succeeded. In a turn, it precedes the step's result.
     ///
     /// # Errors
@@ -345,12 +338,9 @@ impl Step {
     /// Returns when the step has ended in fact, if the store shows that it has. After an outage, that tells who has won a race.
     #[must_use]
     pub fn ended_at(&self) -> Option<SystemTime> {
-        let (this, is_signal) = (&self.0, matches!(self.0.plan.kind, StepKind::Signal(_)));
+        let this = &self.0;
         let end = |all: &Entries| {
-            all.end_of(
-                &this.path,
-                all.signal_for(&this.path, this.plan.signal.as_deref()).filter(|_| is_signal),
-            )
+            all.end_of(&this.path, this.plan.signal_name().and_then(|name| all.signal_for(&this.path, name)))
         };
         this.journal().entries(end).filter(|time| *time <= this.now())
     }
@@ -503,13 +493,7 @@ impl Shared {
 
     async fn follow(&self, round: Round, report: Report) -> Result<Next> {
         let mut seen = None;
-        let is_misfit = matches!(
-            (&round, &report),
-            (Round::ConvertingMisfit, _) | (Round::Converting, Report::Failed(_))
-        );
-        let is_skipped = is_misfit && Box::pin(self.skip_misfit(&report)).await?;
         match (round, report) {
-            _ if is_skipped => {}
             (Round::New, _) => {
                 self.arrive()?;
                 if self.meet_past().await? {
@@ -548,7 +532,7 @@ impl Shared {
                 return Box::pin(self.look_at_store(Round::Confirming(state))).await;
             }
             (round, Report::Value(value)) => {
-                if !matches!(round, Round::Converting | Round::ConvertingMisfit) {
+                if !matches!(round, Round::Converting) {
                     Box::pin(self.outwait_others()).await?;
                 } else if matches!(self.plan.kind, StepKind::Signal(_)) {
                     // The other waits of its race may have begun only after it had found its signal.
@@ -557,9 +541,11 @@ impl Shared {
                 }
                 let outcome = self.check_size(&value).map(|()| value).map_err(|error| self.failed(&error));
                 self.end_with(outcome).await?;
-                self.warn_of_shared_signal();
             }
-            (_, Report::Failed(error)) => self.end_with(Err(self.failed(&error))).await?,
+            (_, Report::Failed(error)) => match self.plan.kind {
+                StepKind::Signal(timeout) => Box::pin(self.pass_over_signal(&error, timeout)).await?,
+                _ => self.end_with(Err(self.failed(&error))).await?,
+            },
             // What this run has seen is lost, or out of date.
             (Round::Confirming(state), _) if self.steps.actor().state() == state => {
                 self.job().leave();
@@ -567,7 +553,7 @@ impl Shared {
             }
             (Round::TimingOut, _) => self.end_with(Ok(Bytes::new())).await?,
             // A condition is tested again if a later turn has changed the state.
-            (Round::Ready | Round::Confirming(_) | Round::Converting | Round::ConvertingMisfit, _) => {}
+            (Round::Ready | Round::Confirming(_) | Round::Converting, _) => {}
             (Round::Looking(state), _) => seen = Some(state),
         }
         loop {

@@ -28,7 +28,7 @@ pub enum StepKind {
     SleepUntil(SystemTime),
     /// Waits until a condition is true, or for this time.
     Until(Option<Duration>),
-    /// Waits until the job has the signal with the name of the step or of [`StepPlan::signal`], or for this time.
+    /// Takes the oldest signal with the name of the step or of [`StepPlan::signal`] that no other wait has taken, or waits for this time.
     Signal(Option<Duration>),
     /// Lets its inner steps race. For [`Next::Run`](super::Next::Run), the host begins them all, [starts the race](super::Step::start_race),
     /// takes each to its end, and reports nothing. It does so in a replay too, where no attempt runs. The losers end with `CANCELLED`, and the
@@ -66,7 +66,7 @@ pub struct StepPlan {
     pub child: Option<Letter>,
     /// The timeout of such a call, which also limits the question whether its method is a job.
     pub call_timeout: Option<Duration>,
-    /// A wait for a [signal](StepKind::Signal) takes the oldest one of this name that no such wait has taken.
+    /// The name of the [signal](StepKind::Signal) of a wait, in place of its own. A successor gets the unread signals of such a name.
     pub signal: Option<String>,
     /// Without it, a new step in the past holds a strict job, and runs in any other.
     pub if_past: Option<IfPast>,
@@ -138,9 +138,14 @@ impl StepPlan {
             StepKind::Child => Goal::Child,
             StepKind::Sleep(_) | StepKind::SleepUntil(_) => Goal::Deadline,
             StepKind::Until(_) => Goal::Condition,
-            StepKind::Signal(_) => Goal::Signal { queue: self.signal.clone() },
+            StepKind::Signal(_) => Goal::Signal(self.signal_name().unwrap_or_default().to_owned()),
             StepKind::Race => Goal::Race,
         }
+    }
+
+    /// Returns the name of the signal that it waits for.
+    pub(super) fn signal_name(&self) -> Option<&str> {
+        matches!(self.kind, StepKind::Signal(_)).then(|| self.signal.as_deref().unwrap_or(&self.name))
     }
 
     pub(super) fn is_sleep(&self) -> bool {
@@ -154,8 +159,7 @@ impl StepPlan {
             (false, true) => Thread::Kept,
             (false, false) => Thread::None,
         };
-        let signal = matches!(self.kind, StepKind::Signal(_))
-            .then(|| self.signal.as_ref().unwrap_or(&self.name).clone());
+        let signal = self.signal_name().map(str::to_owned);
         // The job must run to free the slot of a child with a limit.
         let group = self.group.filter(|_| self.kind == StepKind::Child && self.limit.is_none());
         Wait { until, seen: None, thread, failure: None, signal, group }

@@ -144,12 +144,6 @@ impl Steps {
         self.journal().name_cause(step);
     }
 
-    /// Says that the job's code has started its own task and id from a transaction. The end of this run then does not count as
-    /// unfinished work for that start.
-    pub fn note_own_start(&self) {
-        self.job().note_own_start();
-    }
-
     /// Returns what learns of the jobs that this one starts.
     #[must_use]
     pub fn starter(&self) -> Starter {
@@ -160,7 +154,7 @@ impl Steps {
     /// Returns `None` if there can be no such start.
     #[must_use]
     pub fn meet_arrivals(&self) -> Option<BoxFuture<'static, Result<()>>> {
-        let store = self.job().ends_after_arrivals().then(|| self.store().clone())?;
+        let store = self.job().stored_job().may_meet_arrivals().then(|| self.store().clone())?;
         Some(Box::pin(async move { store.admit_arrivals().await }))
     }
 

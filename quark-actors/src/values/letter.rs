@@ -344,7 +344,8 @@ impl Letter {
 pub fn in_start_of(task: Option<&str>, error: Error) -> Error {
     match task.filter(|name| !name.is_empty()) {
         Some(name) => {
-            Error::new(error.kind(), format!("{} (in a start of {})", error.message(), name.escape_debug()))
+            let message = format!("{} (in a start of {})", error.message(), name.escape_debug());
+            error.retry_advice().into_iter().fold(Error::new(error.kind(), message), Error::with_retry_advice)
         }
         None => error,
     }

@@ -12,6 +12,11 @@ pub(crate) fn is_turn_timeout(error: &Error) -> bool {
     error.reason() == Some(Reason::TurnTimeout)
 }
 
+/// Returns true if a wait for a job was refused, also in a method that was called. Each further attempt would meet the same.
+pub(crate) fn is_refused_wait(error: &Error) -> bool {
+    error.reason().or_else(|| error.inner()?.reason()) == Some(Reason::WaitInSlot)
+}
+
 /// Longer times are cut to this, so that dates do not overflow.
 const LONGEST: Duration = MAX_TIMEOUT.saturating_mul(100);
 /// The share by which a pause may be shorter, so that work which has failed together is not repeated together.

@@ -77,6 +77,13 @@ impl RequestScope {
         self.0.is_in_task()
     }
 
+    /// The same, or in that of an actor's method for which a task waits. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holds_slot(&self) -> bool {
+        self.0.holds_slot()
+    }
+
     /// Returns the error of all further calls, once the method of this context was cancelled.
     #[must_use]
     pub fn cancellation(&self) -> Option<crate::Error> {

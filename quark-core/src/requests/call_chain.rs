@@ -10,6 +10,8 @@ use crate::types::error::Error;
 
 /// Maximum number of turns in a chain. Longer cycles are not detected.
 const MAX_TURNS: usize = 32;
+/// The line of a chain which says that a task waits for the reply, and keeps its slot meanwhile.
+pub(crate) const TASK: &str = "task";
 
 /// A turn of an actor: one request that it handles while others wait.
 #[derive(Clone, Debug, PartialEq, Eq)]

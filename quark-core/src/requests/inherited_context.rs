@@ -1,11 +1,12 @@
 //! The request being handled by the current task. Calls made by the handler inherit its correlation id, trace and
 //! deadline.
 
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::requests::call_chain::{MethodRun, Turn};
+use crate::requests::call_chain::{MethodRun, TASK, Turn};
 use crate::requests::request::Request;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::{Envelope, Text};
@@ -126,6 +127,14 @@ impl RequestContext {
             .is_some_and(MethodRun::is_running_task)
     }
 
+    pub(crate) fn holds_slot(&self) -> bool {
+        self.is_in_task()
+            || self.lineage.as_ref().is_some_and(|lineage| {
+                lineage.method_run.as_ref().is_some_and(|run| !run.has_ended())
+                    && lineage.chain.lines().any(|line| line == TASK)
+            })
+    }
+
     pub(crate) fn cancellation(&self) -> Option<&Error> {
         self.lineage.as_ref()?.method_run.as_ref()?.cancellation()
     }
@@ -167,6 +176,9 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
                 let has_returned = lineage.method_run.as_ref().is_some_and(|run| run.has_ended());
                 if !has_returned {
                     envelope.chain.clone_from(&lineage.chain);
+                }
+                if current.is_in_task() {
+                    let _ = writeln!(envelope.chain, "{TASK}");
                 }
                 if let Some(turn) =
                     lineage.turn.as_ref().filter(|_| lineage.is_separate_turn || !has_returned)

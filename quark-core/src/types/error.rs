@@ -324,8 +324,11 @@ impl Error {
             return self;
         }
         let (code, message, delivered) = (self.kind().number(), self.message(), self.delivered().as_str());
-        let data =
+        let mut data =
             serde_json::json!({ "cause": { "code": code, "message": message, "delivered": delivered } });
+        if self.reason() == Some(Reason::WaitInSlot) {
+            data["cause"]["reason"] = (Reason::WaitInSlot as i32).into();
+        }
         Self::new(ErrorKind::HandlerFailed, self.to_string()).with_data(data.to_string())
     }
 
@@ -337,8 +340,10 @@ impl Error {
         let kind = ErrorKind::from_number(cause["code"].as_i64()?.try_into().ok()?)?;
         let delivered =
             [Delivered::No, Delivered::Yes].into_iter().find(|known| cause["delivered"] == known.as_str());
+        let reason = cause["reason"].as_i64().and_then(|number| Reason::from_number(number.try_into().ok()?));
         Some(
             Self::new(kind, cause["message"].as_str()?)
+                .with_reason(reason)
                 .with_delivered(delivered.unwrap_or(Delivered::Unknown)),
         )
     }

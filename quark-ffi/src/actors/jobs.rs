@@ -229,7 +229,8 @@ unsafe fn start(
 /// Waits until a job has ended, for at most `timeout_ms` (0: without a limit), and returns its reply.
 ///
 /// Errors: any status code. `QUARK_HANDLER_FAILED` with its refusal, or if it has failed or was cancelled (see
-/// `quark_error_job_status`); `QUARK_TIMEOUT`, after which it goes on; `QUARK_INVALID_ARGUMENT` if it is not known.
+/// `quark_error_job_status`); `QUARK_TIMEOUT`, after which it goes on; `QUARK_INVALID_ARGUMENT` if it is not known, or
+/// has not ended while the caller is a task, or a method that a task has called.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_jobs_result(
     jobs: *const quark_jobs_t,
@@ -261,9 +262,9 @@ pub unsafe extern "C" fn quark_jobs_result_async(
         boundary::status_and_error(error, || {
             let (job, runtime) = (quark_jobs_t::job(jobs, job_id)?, host::handle()?);
             let completion = pointer::borrow(jobs, "jobs")?.1.completion(callback, user_data)?;
-            runtime.spawn(async move {
+            runtime.spawn(host::inheriting(async move {
                 completion.complete(job.encoded_result(timeout(timeout_ms)).await.map(|(_, reply)| reply));
-            });
+            }));
             Ok(())
         })
     }

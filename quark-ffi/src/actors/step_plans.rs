@@ -183,15 +183,16 @@ pub unsafe extern "C" fn quark_step_new_sleep_until(name: *const c_char, due_ms:
     unsafe { new(name, || Ok((StepKind::SleepUntil(due()), Action::None))) }
 }
 
-/// Describes a wait for the signal with this name; see `quark_jobs_signal`. Its result is the value in JSON. Never NULL.
+/// Describes a wait that takes the oldest signal with this name that no other wait has taken; see `quark_jobs_signal`. Its
+/// result is the value in JSON. Never NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_step_new_signal(name: *const c_char) -> *mut quark_step_t {
     // SAFETY: quark.h requires NULL or a string.
     unsafe { new(name, || Ok((StepKind::Signal(None), Action::None))) }
 }
 
-/// The same with a check of the value. The wait also returns a value that `fits` rejects. If the job then fails before its
-/// next step, its retry checks that signal again, and skips it unless it fits. Never NULL.
+/// The same with a check of the value. A signal that `fits` rejects stays unread, and holds the job until one comes
+/// that fits. Never NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_step_new_checked_signal(
     name: *const c_char,
@@ -206,7 +207,7 @@ pub unsafe extern "C" fn quark_step_new_checked_signal(
     unsafe { new(name, what) }
 }
 
-/// Has a wait for a signal take the oldest one with the name `signal` that no such wait has taken. So a loop gets each in turn.
+/// Has a wait take a signal with the name `signal` in place of its own, as in a loop.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also for any other step.
 #[unsafe(no_mangle)]

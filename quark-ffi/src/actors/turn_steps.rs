@@ -270,7 +270,8 @@ impl OpenStep {
             if let Action::Check(fits, user_data) = self.action {
                 // SAFETY: quark.h requires a function that may be called with this data.
                 if !unsafe { fits(user_data.0, quark_bytes_view_t::of(host.shown(&result))) } {
-                    self.step.note_misfit();
+                    let unfit = Report::Failed("the program cannot read its value".into());
+                    return Box::pin(std::future::ready(Ok(unfit)));
                 }
             }
             return Box::pin(std::future::ready(report(&attempt, Ok(result))));

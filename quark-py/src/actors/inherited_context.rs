@@ -76,3 +76,10 @@ pub(crate) fn run_in<T>(context: Option<RequestScope>, work: impl FnOnce() -> T)
 pub(crate) fn note_stored_key(current: Option<CallOrigin<'_>>) {
     run_in(inherited(current.as_ref()), host::note_stored_key);
 }
+
+/// Returns true if a task keeps its slot while the running code waits.
+#[pyfunction]
+#[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+pub(crate) fn holds_slot(current: CallOrigin<'_>) -> bool {
+    inherited(Some(&current)).is_some_and(|scope| scope.holds_slot())
+}

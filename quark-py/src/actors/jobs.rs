@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
@@ -61,6 +62,10 @@ pub(crate) fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
         outside_of_tuple,
     )
         .into_py_any(py)
+}
+
+fn result_row(py: Python<'_>, (encoding, result): (String, Bytes)) -> PyResult<Py<PyAny>> {
+    (encoding, PyBytes::new(py, &result)).into_py_any(py)
 }
 
 fn step_row(py: Python<'_>, step: StepInfo) -> PyResult<Py<PyAny>> {
@@ -322,9 +327,14 @@ impl JobHandle {
         timeout: &Bound<'py, PyAny>,
     ) -> Reply<'py> {
         let (job, timeout) = (self.0.clone(), args::timeout("timeout", timeout)?);
-        ask(py, bridge, async move { job.shaped_result(timeout).await }, |py, (encoding, result)| {
-            (encoding, PyBytes::new(py, &result)).into_py_any(py)
-        })
+        ask(py, bridge, async move { job.shaped_result(timeout).await }, result_row)
+    }
+
+    /// The same for code that must not wait.
+    #[pyo3(signature = (bridge))]
+    fn result_in_slot<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
+        let job = self.0.clone();
+        ask(py, bridge, async move { job.result_in_slot().await }, result_row)
     }
 
     #[pyo3(signature = (bridge))]

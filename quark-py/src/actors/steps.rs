@@ -172,10 +172,6 @@ impl Steps {
         self.0.starter().options_of_successor().json()
     }
 
-    fn note_own_start(&self) {
-        self.0.note_own_start();
-    }
-
     /// Returns None, or blocks or returns a future.
     #[pyo3(signature = (bridge))]
     fn meet_arrivals<'py>(

@@ -3,6 +3,7 @@
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyString};
+use quark_core::host::{Reason, RetryAdvice};
 use quark_core::{Error, ErrorKind};
 
 use crate::base::interpreter_state::call_python;
@@ -27,6 +28,12 @@ pub(crate) fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'
     let exception = call_python(make.bind(py), arguments)?;
     if error.is_explicit_refusal() {
         exception.getattr("__dict__")?.set_item("_quark_is_refusal", true)?;
+    }
+    if error.kind() == ErrorKind::InvalidArgument && error.retry_advice() == Some(RetryAdvice::Never) {
+        exception.getattr("__dict__")?.set_item("_quark_is_final", true)?;
+    }
+    if error.reason() == Some(Reason::WaitInSlot) {
+        exception.getattr("__dict__")?.set_item("_quark_reason", Reason::WaitInSlot as i32)?;
     }
     Ok(exception)
 }

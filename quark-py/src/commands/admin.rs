@@ -234,10 +234,11 @@ impl Selection {
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Option<Vec<SelectedRow<'py>>>> {
         let selection = self.0.clone();
         let page = Store::run(py, async move { selection.lock().await.next().await })?;
-        let row = |Selected { job, retries, cause, is_undone, number, arguments: (encoding, arguments) }| {
-            let arguments = PyBytes::new(py, shaped::data_in(&encoding, &arguments));
-            Ok((job_row(py, job)?, retries, cause, is_undone, number, encoding, arguments))
-        };
+        let row =
+            |Selected { job, retries, cause, has_sent_undos, number, arguments: (encoding, arguments) }| {
+                let arguments = PyBytes::new(py, shaped::data_in(&encoding, &arguments));
+                Ok((job_row(py, job)?, retries, cause, has_sent_undos, number, encoding, arguments))
+            };
         page.map(|page| page.into_iter().map(row).collect()).transpose()
     }
 }

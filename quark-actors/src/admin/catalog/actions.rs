@@ -122,13 +122,22 @@ impl<'a> Batch<'a> {
             if *retries.get_or_insert(job.row().state.retries) != job.row().state.retries {
                 return Ok(Some(HAS_CHANGED.to_owned()));
             }
+            if self.action == Action::Cancel
+                && job.status().has_ended()
+                && endings::end_loop(link, &job, wake).await?
+            {
+                return Ok(None);
+            }
             let rows = match self.plan(&job).await? {
                 Ok(rows) => rows,
                 Err(reason) => return Ok(Some(reason)),
             };
             if link.commit_rows(job.actor().clone(), rows).await? {
                 match self.action {
-                    Action::Cancel => endings::end_cancelled(link, job.id(), wake).await?,
+                    Action::Cancel => {
+                        endings::end_loop(link, &job, wake).await?;
+                        endings::end_cancelled(link, job.id(), wake).await?;
+                    }
                     Action::RunAgain => self.dismiss_children(job.id()).await?,
                     Action::Retry | Action::Dismiss => {}
                 }

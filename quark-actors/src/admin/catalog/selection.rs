@@ -120,7 +120,7 @@ pub struct Selected {
     /// Its error without what differs from job to job, or empty.
     pub cause: String,
     /// It has sent undos.
-    pub is_undone: bool,
+    pub has_sent_undos: bool,
     /// The encoding, and the arguments if they were asked for.
     pub arguments: (String, Bytes),
 }
@@ -133,7 +133,7 @@ impl From<&StoredJob> for Selected {
             retries: job.row().state.retries,
             number: job.row().number,
             cause: job.cause(),
-            is_undone: record.has_sent_undos,
+            has_sent_undos: record.has_sent_undos,
             arguments: (body.encoding.clone(), body.arguments.clone()),
         }
     }

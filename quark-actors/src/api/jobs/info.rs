@@ -118,8 +118,8 @@ impl JobInfo {
 pub struct StepInfo {
     /// Its name, behind those of its outer steps: `agent/ask`.
     pub name: String,
-    /// `running`, `waiting`, `done`, `refused`, `failed` or `undone`; `cancelled` if the job's code has cancelled it, it has lost a race, or it was open when
-    /// its job ended; `skipped` if a later run has left it out.
+    /// `running`, `waiting`, `done`, `refused` or `failed`; `undo_sent` once its undo is sent, which may yet fail; `cancelled` if the job's
+    /// code has cancelled it, it has lost a race, or it was open when its job ended; `skipped` if a later run has left it out.
     pub status: &'static str,
     /// When its last attempt has begun, or the time of its first entry if that is earlier. In seconds since 1970.
     pub began: f64,
@@ -194,8 +194,8 @@ impl StepInfo {
         let is_asking = asked.is_some();
         let mark = entries.mark(path);
         let status = match &result {
-            Some(Ok(_)) if job.has_sent_undos && outcome.and_then(Entry::undo).is_some() => "undone",
-            Some(Ok(_)) if entries.get(path, EntryKind::Undone).is_some() => "undone",
+            Some(Ok(_)) if job.has_sent_undos && outcome.and_then(Entry::undo).is_some() => "undo_sent",
+            Some(Ok(_)) if entries.get(path, EntryKind::Undone).is_some() => "undo_sent",
             None if entries.has_lost(path) && !entries.is_unsettled(path) => "cancelled",
             _ if mark == Some(Mark::Skipped) => "skipped",
             None if mark.is_some_and(Mark::is_cancellation) && !entries.is_unsettled(path) => "cancelled",

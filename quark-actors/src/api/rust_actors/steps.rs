@@ -298,10 +298,14 @@ fn stored<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes> {
     checked.map_err(|error| error.with_retry_advice(RetryAdvice::Never))
 }
 
-fn decode<T: DeserializeOwned>(step: &host::Step, value: &[u8]) -> Result<T> {
+fn read_result<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
     // Who asks for `()` wants no result, whatever the method has replied.
     let is_unwanted = std::any::type_name::<T>() == "()";
-    read_strictly(if is_unwanted { b"null" } else { value }).map_err(|error| {
+    read_strictly(if is_unwanted { b"null" } else { value }).map_err(|error| error.to_string())
+}
+
+fn decode<T: DeserializeOwned>(step: &host::Step, value: &[u8]) -> Result<T> {
+    read_result(value).map_err(|error| {
         let message =
             format!("the stored result of the step {:?} does not fit its type: {error}", step.name());
         Error::new(ErrorKind::InvalidArgument, message)
@@ -452,10 +456,11 @@ where
     })
 }
 
-/// Waits until the job has the [signal](crate::jobs::JobHandle::signal) with this name, and returns its value; `None` after the timeout.
+/// Takes the oldest [signal](crate::jobs::JobHandle::signal) with this name that no other wait has taken, and returns its value; `None`
+/// after the timeout. A value that does not fit its type holds the job.
 ///
 /// # Errors
-/// Those of [`sleep`]; a `StepFailed` if the value does not fit its type.
+/// Those of [`sleep`].
 #[track_caller]
 pub fn signal<T: DeserializeOwned, S>(
     job: &Beside<S>,
@@ -465,7 +470,7 @@ pub fn signal<T: DeserializeOwned, S>(
     receive(wait(job, name, StepKind::Signal(timeout)))
 }
 
-/// Same as [`signal`], but takes the oldest signal with the name `signal` that no such wait has taken. So a loop gets each in turn.
+/// Same as [`signal`] for a signal with another name than the wait, as in a loop.
 ///
 /// # Errors
 /// Those of [`signal`].
@@ -489,7 +494,8 @@ fn receive<T: DeserializeOwned>(
         loop {
             report = match open.next(report).await? {
                 Next::Convert(_, value) => {
-                    decode::<T>(&open.step, &value).map_or_else(Report::Failed, |_| Report::Value(value))
+                    let unfit = |error| Report::Failed(Error::from(error));
+                    read_result::<T>(&value).map_or_else(unfit, |_| Report::Value(value))
                 }
                 Next::Done(value) if !value.is_empty() => return open.read(&value).await.map(Some),
                 _ => return Ok(None),

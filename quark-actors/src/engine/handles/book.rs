@@ -136,8 +136,9 @@ pub(crate) async fn answer(
     let id = match topic {
         Topic::Last => return Ok(one(last(link, actor, &question.subject).await?)),
         Topic::Oldest => {
-            let (job, signal) = (signals::oldest(link, actor, wake).await?, question.signal.clone());
-            let first = signals::first_receiver(link, actor, &signal.unwrap_or_default()).await?;
+            let (job, signal) =
+                (signals::oldest(link, actor, wake).await?, question.signal.clone().unwrap_or_default());
+            let first = signals::first_receiver(link, actor, &signal, signal.key_of_line()).await?;
             return Ok(Answer { has_signal: first.is_some(), ..one(job) });
         }
         Topic::List => return list(link, actor, question).await,
@@ -164,6 +165,7 @@ pub(crate) async fn answer(
             if lines::apply(link, &job, Change::Cancel { is_forced: true }, &|_, _| ()).await?
                 != Applied::Outdated
             {
+                Box::pin(endings::end_loop(link, &job, wake)).await?;
                 break one(Some(job));
             }
         },

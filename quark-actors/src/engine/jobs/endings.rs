@@ -1,4 +1,4 @@
-//! Ends a job that has a verdict without a run.
+//! Ends a job that has a verdict without a run, and the loop of a job that is cancelled.
 
 use quark_core::Result;
 
@@ -46,6 +46,30 @@ pub(crate) async fn unless_expired(
         job = changed;
     }
     Ok(job)
+}
+
+/// Cancels the other open jobs of the loop of a job that a caller has cancelled, or that has ended before. Returns true if there were any.
+pub(crate) async fn end_loop(link: &StoreLink, job: &StoredJob, wake: Wake<'_>) -> Result<bool> {
+    // The stages are read one by one, and the loop may pass on in between. So only a second look shows that it has no open job.
+    let mut looks = if job.may_leave_loop_open() { 2 } else { 0 };
+    while looks > 0 {
+        lines::take_in(link, job.actor(), wake).await?;
+        let open = reads::open_rows(link, job.actor()).await?.into_iter().map(StoredJob::listed);
+        let others: Vec<_> = open.filter(|other| other.ends_with_loop_of(job)).collect();
+        let mut rows = Rows::default();
+        for other in &others {
+            rows.append(other.rows(vec![other.cancelled("was cancelled with its loop")]));
+        }
+        if others.is_empty() {
+            looks -= 1;
+        } else if lines::commit(link, job.actor(), rows, None, wake).await? {
+            for other in &others {
+                end_cancelled(link, other.id(), wake).await?;
+            }
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.

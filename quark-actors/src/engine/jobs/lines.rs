@@ -180,13 +180,15 @@ async fn has_changed(link: &StoreLink, job: &StoredJob) -> Result<bool> {
 /// Tells a line what has become of the predecessor of a job that it is to start or admit.
 async fn read_predecessor(link: &StoreLink, line: &mut Line, job: &StoredJob) -> Result<()> {
     let Some(id) = line.unread_predecessor(job) else { return Ok(()) };
-    let verdict = match reads::load(link, &id).await? {
+    let predecessor = reads::load(link, &id).await?;
+    let first_of_loop = predecessor.as_ref().map_or(id.message(), StoredJob::first_of_loop);
+    let verdict = match predecessor {
         Some(predecessor) if predecessor.row().verdict.is_some() => {
             Box::pin(reads::entries(link, &id)).await?.verdict()
         }
         _ => None,
     };
-    line.set_verdict_of(id, verdict.as_ref());
+    line.set_predecessor(id, first_of_loop, verdict.as_ref());
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use prost::Message as _;
-use quark_core::{Error, ErrorKind, Result};
+use quark_core::{Error, ErrorKind, Result, Text};
 
 use super::lines::{self, Applied, Found};
 use super::{expiries, reads};
@@ -48,7 +48,9 @@ async fn store(
         if job.may_expire() && Box::pin(expiries::expire(link, &job, wake)).await? {
             continue;
         }
-        if let Some((first, is_same)) = first_receiver(link, id.actor(), signal).await? {
+        if let Some((first, is_same)) =
+            first_receiver(link, id.actor(), signal, job.keys_of_signal(signal)).await?
+        {
             if is_same {
                 return Ok(Some((job, true)));
             }
@@ -70,11 +72,6 @@ async fn store(
                 let message =
                     format!("the job {id} has {MAX_UNREAD} unread signals {name:?}, which is the limit");
                 return Err(Error::new(ErrorKind::Overloaded, message).with_retryable(false));
-            }
-            Applied::Skipped(Skipped::NeedsNoMore) => {
-                tracing::warn!(target: quark_core::HANDLER, %id, signal = name, limit = MAX_UNREAD,
-                    "a signal is dropped, because its job has too many of this name, and has no wait that takes one after another");
-                true
             }
             Applied::Skipped(_) => false,
         };
@@ -117,17 +114,22 @@ fn other_value(name: &str, job: &JobId) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }
 
-/// Returns the job of a line that has got a signal with this key before, and true if that is known to have had the same value.
+/// Returns the job of a line that has got a signal with one of these keys before, and true if that is known to have had the same value.
 pub(crate) async fn first_receiver(
     link: &StoreLink,
     line: &ActorKey,
     signal: &Signal,
+    keys: impl IntoIterator<Item = Text>,
 ) -> Result<Option<(JobId, bool)>> {
-    let Some(name) = signal.key_of_line() else { return Ok(None) };
-    let (key, now) = (link.load_key(line.clone(), name).await?, link.now().await?.shown);
-    Ok(key.filter(|key| key.until >= now).and_then(|key| {
-        Some((JobId::new(line.clone(), job_of_signal_key(&key)?), key.body.ends_with(&signal.digest())))
-    }))
+    for name in keys {
+        let (key, now) = (link.load_key(line.clone(), name).await?, link.now().await?.shown);
+        if let Some(key) = key.filter(|key| key.until >= now)
+            && let Some(job) = job_of_signal_key(&key)
+        {
+            return Ok(Some((JobId::new(line.clone(), job), key.body.ends_with(&signal.digest()))));
+        }
+    }
+    Ok(None)
 }
 
 /// Stores the signals that transactions have handed in: all, or `only` those for one line.

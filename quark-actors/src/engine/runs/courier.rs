@@ -357,7 +357,7 @@ impl Courier<'_> {
                     Box::pin(signals::take_in(self.link, Some(&self.actor), wake)).await?;
                     lacks_signals = false;
                 }
-                if ends_job && delivery.ends_after_arrivals() {
+                if ends_job && delivery.stored_job().may_meet_arrivals() {
                     Box::pin(lines::take_in_for(self.context, &self.actor, wake)).await?;
                 }
                 match JournalStore::of(delivery) {

@@ -16,10 +16,10 @@ const MAX_SIGNALS: usize = 1_000;
 /// The size of values after which a commit takes no further signal.
 const MAX_BYTES: usize = 2 << 20;
 
-/// Returns true for a task with an id that a caller has cancelled. It may still have succeeded.
+/// Returns true for a task with an id that is cancelled. It may still have succeeded.
 pub(super) fn are_cancelled(job: &Delivery) -> bool {
     let verdict = job.journal().and_then(|journal| journal.verdict());
-    verdict.is_some_and(|verdict| verdicts::is_by_caller(&verdict)) && job.stored_job().may_meet_arrivals()
+    verdict.is_some_and(|verdict| verdicts::ends_loop(&verdict)) && job.stored_job().may_meet_arrivals()
 }
 
 /// Has `store` commit the end of [such a task](are_cancelled) together with the cancellation of its successors. Returns false if the job

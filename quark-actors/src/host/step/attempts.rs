@@ -267,11 +267,15 @@ impl Shared {
         let undo = self.undo.lock().expect("no panic while locked").take().filter(|_| outcome.is_ok());
         let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
         let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
-        let entry = entry
-            .with_duration(took)
-            .with_end(self.entry(EntryKind::Wait).map(|_| to_millis(self.now())))
-            .for_signal(matches!(self.plan.kind, StepKind::Signal(_)))
-            .with_signal(self.plan.signal.as_ref().and_then(|_| self.journal().offered_signal(self.number)));
+        let mut entry =
+            entry.with_duration(took).with_end(self.entry(EntryKind::Wait).map(|_| to_millis(self.now())));
+        if self.plan.signal_name().is_some() {
+            entry = entry
+                .for_signal(true)
+                .with_signal(self.journal().offered_signal(self.number))
+                .by_own_name(self.plan.signal.is_none())
+                .correcting(self.journal().unfit_signals(self.number));
+        }
         self.store(
             undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, self.journal().next_undo())),
             Vec::new(),

@@ -7,7 +7,7 @@ use futures_util::future::OptionFuture;
 use quark_core::Result;
 
 use super::{Next, Round, Shared};
-use crate::base::clock::{Clock, OneTime};
+use crate::base::clock::OneTime;
 use crate::host::child;
 use crate::persist::rows::Rows;
 use crate::rules::jobs::{JobId, PlaceEventKind, Standing, verdicts};
@@ -67,16 +67,12 @@ impl Shared {
     /// Returns `None` if the time has run out. A signal that was sent later does not count, however late the job resumes.
     pub(super) async fn wait_for_signal(&self, timeout: Option<Duration>) -> Result<Option<Next>> {
         let (journal, store) = (self.journal(), self.steps.store());
-        let look = |end, may_wait| {
-            journal.signal_or_wait(self.number, self.plan.wait(end), self.plan.signal.is_some(), may_wait)
-        };
+        let look = |end, may_wait| journal.signal_or_wait(self.number, self.plan.wait(end), may_wait);
         let mut end = journal.entries(|all| all.wait(&self.path).and_then(Entry::due));
         // Otherwise this wait would pass over such a signal, and take a later one.
         journal.signals_given_back().await;
         if self.is_branch() || look(end, false).is_none() {
-            end = self
-                .end_of_wait(timeout.map(|time| self.start_of_wait() + time.min(Clock::MAX_ADVANCE)))
-                .await?;
+            end = self.end_of_wait(self.end_after_timeout(timeout)).await?;
             self.warn_of_effects(end);
         }
         let signal = loop {
@@ -135,7 +131,7 @@ impl Shared {
                     && !self.has_lost()
                     && journal.entries(|all| all.taken_signal(&self.path).is_some())
         };
-        if self.plan.signal.is_some() && !self.job().is_cancelled() && is_unseen() {
+        if self.plan.signal_name().is_some() && !self.job().is_cancelled() && is_unseen() {
             self.steps.store().add(journal.entries(|all| all.renewed_wait(&self.path)), Vec::new());
         }
     }

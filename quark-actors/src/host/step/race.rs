@@ -136,11 +136,7 @@ impl Shared {
     }
 
     /// A branch has no past and no place in the order of waits: the race has those.
-    async fn follow_branch(&self, mut round: Round, mut report: Report) -> Result<Next> {
-        // As a winner, such a signal would fail each retry of the job.
-        if matches!(round, Round::ConvertingMisfit) {
-            (round, report) = (Round::Converting, Report::Failed("the signal does not fit its type".into()));
-        }
+    async fn follow_branch(&self, mut round: Round, report: Report) -> Result<Next> {
         if matches!(round, Round::New) {
             self.journal().race_starts(&self.path.outer()).await;
             if self.has_won() && self.plan.kind != StepKind::Race {
@@ -168,7 +164,7 @@ impl Shared {
     /// A branch that comes in the place of a stored one may only be renamed, and would then repeat its steps. A further wait does no harm.
     async fn admit_new_branch(&self) -> Result<()> {
         let (journal, job) = (self.journal(), self.job());
-        let is_wait = matches!(self.plan.goal(), Goal::Deadline | Goal::Condition | Goal::Signal { .. });
+        let is_wait = matches!(self.plan.goal(), Goal::Deadline | Goal::Condition | Goal::Signal(_));
         match journal.orphan_of(&self.path.outer()) {
             None if is_wait => return Ok(()),
             Some(orphan) if !is_wait && journal.entries(|all| all.wait(&orphan).is_none()) => {

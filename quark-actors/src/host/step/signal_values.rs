@@ -1,50 +1,47 @@
-//! What a wait does with a signal whose value does not fit, or that another wait has read too.
+//! What a wait does with a signal whose value does not fit.
 
-use quark_core::Result;
+use std::time::Duration;
 
-use super::{Report, Shared};
-use crate::rules::workflows::{Entry, Misfit, Signal};
+use quark_core::{Error, Result};
+
+use super::Shared;
+use crate::rules::workflows::{Entry, Signal};
 
 impl Shared {
-    /// Takes the report on a value that does not fit. Returns true if that is a signal for which the job was retried, and so is skipped.
-    pub(super) async fn skip_misfit(&self, report: &Report) -> Result<bool> {
+    /// Has the wait look for a later signal than the one that it has found. Without one, it holds the job.
+    pub(super) async fn pass_over_signal(&self, problem: &Error, timeout: Option<Duration>) -> Result<()> {
         let journal = self.journal();
-        let Some(signal) = journal.found_signal(self.number) else { return Ok(false) };
-        if self.misfit_of_signal(&signal) < Some(Misfit::Retried) {
-            if matches!(report, Report::Value(_)) {
-                self.store_misfit(&signal, Misfit::Returned).await?;
-            }
-            return Ok(false);
+        let Some(signal) = journal.found_signal(self.number) else { return Ok(()) };
+        if journal.entries(|all| all.signals().is_forced(&signal)) {
+            return self.drop_signal(&signal).await;
         }
-        self.store_misfit(&signal, Misfit::SetAside).await?;
-        journal.pass_over_signal(self.number);
-        tracing::warn!(target: quark_core::HANDLER, id = %self.job().stored_job().id(), wait = %self.path, signal = signal.name(),
-            "a signal still does not fit after its job was retried or run again, so it is skipped, and the wait takes the next one");
-        Ok(true)
+        journal.pass_over_signal(self.number, Some(signal.id()));
+        if journal.signal_or_wait(self.number, self.plan.wait(None), false).is_some() {
+            tracing::warn!(target: quark_core::HANDLER, id = %self.job().stored_job().id(), wait = %self.path, signal = signal.name(),
+                problem = problem.message(), "a signal does not fit, so it stays unread, and the wait takes a later one");
+            return Ok(());
+        }
+        // The time of the wait counts from now, and a retry with force needs a journal for its mark.
+        self.end_of_wait(self.end_after_timeout(timeout)).await?;
+        self.check_may_run().await?;
+        let remedy = "send one that fits, fix the code, or drop it with `quark jobs retry --force`";
+        self.hold(format!(
+            "a signal does not fit the wait \"{}\"; {remedy}: {}",
+            self.path,
+            problem.message()
+        ))
+        .await
     }
 
-    fn misfit_of_signal(&self, signal: &Signal) -> Option<Misfit> {
-        self.journal().entries(|all| all.signals().misfit_of(signal))
-    }
-
-    async fn store_misfit(&self, signal: &Signal, misfit: Misfit) -> Result<()> {
-        let remark = Entry::of_misfit(signal, misfit);
+    async fn drop_signal(&self, signal: &Signal) -> Result<()> {
+        let (journal, remark) = (self.journal(), Entry::of_dropped_signal(signal));
         let path = remark.path();
         self.steps.store().add(remark, Vec::new());
-        self.journal().decided(&path).await;
-        if self.misfit_of_signal(signal) < Some(misfit) { self.halt().await } else { Ok(()) }
-    }
-
-    /// The names of waits are local to their steps, but those of signals are not.
-    pub(super) fn warn_of_shared_signal(&self) {
-        let Some(other) = self.journal().entries(|all| all.signals().other_reader(&self.path).cloned())
-        else {
-            return;
-        };
-        let job = self.job().stored_job();
-        if self.job().context().is_first_warning(&format!("shared signal of {}", job.method())) {
-            tracing::warn!(target: quark_core::HANDLER, id = %job.id(), wait = %self.path, %other,
-                "one signal has ended two waits of its name; if each needs its own, as an approval does, keep their names and add `signal=`");
+        journal.decided(&path).await;
+        if !journal.entries(|all| all.signals().is_set_aside(signal)) {
+            return self.halt().await;
         }
+        journal.pass_over_signal(self.number, None);
+        Ok(())
     }
 }

@@ -39,6 +39,10 @@ impl Shared {
         Ok(self.entry(EntryKind::Wait).and_then(|entry| entry.due()))
     }
 
+    pub(super) fn end_after_timeout(&self, timeout: Option<Duration>) -> Option<SystemTime> {
+        timeout.map(|time| self.start_of_wait() + time.min(Clock::MAX_ADVANCE))
+    }
+
     /// A wait that is the first of several branches may not know of the others.
     pub(super) async fn keep_order_of_waits(&self) {
         let is_in_branch = self.is_in_branch.load(Ordering::Relaxed);
@@ -69,9 +73,7 @@ impl Shared {
             if self.is_branch() {
                 self.journal().note_false_condition(&self.path);
             }
-            let end = self
-                .end_of_wait(timeout.map(|time| self.start_of_wait() + time.min(Clock::MAX_ADVANCE)))
-                .await?;
+            let end = self.end_of_wait(self.end_after_timeout(timeout)).await?;
             self.warn_of_effects(end);
             self.wait(end, Some(&seen)).await?;
             if let Some(end) = end.filter(|end| *end <= self.now())

@@ -3,8 +3,8 @@
 //! 1. **A job is either retried or run again.** The commit that starts the new job closes the old one for both.
 //! 2. **An erasure also removes what leads to the job**: its aliases and its keys.
 //! 3. **An alias lives as long as its target, and a child that may be retried as long as its parent may ask for that.**
-//! 4. **A job keeps up to 1,000 unread signals of a name.** It takes a repeated one once, and so does its line.
-//! 5. **A job that is run again gets the signals of the old one.** One that has not fitted counts as after a retry.
+//! 4. **A job keeps up to 1,000 unread signals of a name.** It takes a repeated one once, and so do its loop and its line.
+//! 5. **A job that is run again gets the signals of the old one.**
 
 use std::time::{Duration, SystemTime};
 
@@ -14,9 +14,7 @@ use super::progress::JobProgress;
 use super::stored::{Phase, StoredJob};
 use super::verdicts;
 use crate::persist::rows::Rows;
-use crate::rules::workflows::{
-    Dismissal, Entries, Entry, MAX_UNREAD, Misfit, Retrial, Signal, SignalTally, StepPath,
-};
+use crate::rules::workflows::{Dismissal, Entries, MAX_UNREAD, Signal, SignalTally, StepPath};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{JobChange, JobId, JobRow, JobStatus, Stage};
 use crate::storage::queues::{Queue, StoredKey};
@@ -91,8 +89,6 @@ pub(crate) enum Skipped {
     },
     /// It has too many unread signals of this name.
     IsFull,
-    /// The same, but its wait has read the first, and needs no other.
-    NeedsNoMore,
     Because(&'static str),
 }
 
@@ -102,7 +98,7 @@ impl Skipped {
         match self {
             Self::HasEnded => "has ended already",
             Self::HasSignal { .. } => "has this signal already",
-            Self::IsFull | Self::NeedsNoMore => "has too many unread signals",
+            Self::IsFull => "has too many unread signals",
             Self::Because(reason) => reason,
         }
     }
@@ -209,11 +205,9 @@ fn signalled(
     if job.status().has_ended() {
         return Err(Skipped::HasEnded);
     }
-    match signals.filter(|all| all.untaken(signal.name()).count() >= MAX_UNREAD) {
-        Some(all) if all.needs_only_first(signal.name()) => return Err(Skipped::NeedsNoMore),
-        // The sender of a transaction's signal cannot be told any more.
-        Some(_) if signal.job().is_none() => return Err(Skipped::IsFull),
-        _ => {}
+    // The sender of a transaction's signal cannot be told any more.
+    if signals.is_some_and(|all| all.untaken(signal.name()).count() >= MAX_UNREAD) && signal.job().is_none() {
+        return Err(Skipped::IsFull);
     }
     let mut rows = job.rows(vec![job.journal().signalled(signal)]);
     let until = whole_millis(now + KEY_LIFETIME);
@@ -221,7 +215,7 @@ fn signalled(
     if signal.has_key() {
         rows.require(job.journal().lacks_signal(signal));
     }
-    if let Some(name) = signal.key_of_line() {
+    for name in job.keys_of_signal(signal) {
         let body = [job.id().message().0.to_be_bytes(), signal.digest()].concat().into();
         rows.require(Condition::KeyIsFree { name: name.clone(), now });
         rows.push(RowChange::Key(StoredKey { name, until, body }));
@@ -249,11 +243,8 @@ fn run_again(job: &StoredJob, entries: Option<&Entries>, now: SystemTime) -> Row
     let mut rows =
         job.replaced(&JobProgress { run_again_as: new.id().to_string(), ..job.progress().dismissed(now) });
     rows.extend(new.started());
-    if let Some((entries, cause)) = entries.zip(job.record().cause()) {
+    if let Some(entries) = entries {
         rows.extend(entries.signals().all().map(|signal| new.journal().signalled(signal)));
-        let retrial = Retrial::new(entries, &cause);
-        let remarks = retrial.misfits().map(|(_, signal)| Entry::of_misfit(signal, Misfit::Retried));
-        rows.extend(remarks.map(|remark| new.journal().news(&remark)));
     }
     rows
 }

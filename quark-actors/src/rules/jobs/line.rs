@@ -9,9 +9,9 @@
 //! 6. **A start whose id somebody knows leaves an *alias***: a row without arguments that leads to the job which runs.
 //! 7. **No start leads to a job that has expired.** It cancels that. `replace` gives a job its own expiry and context.
 //! 8. **A plain start does not read a line with many delayed jobs.** It adds an arrival, or a delayed job that earlier arrivals do not meet.
-//! 9. **A job that starts its own task and id has a *successor***, whose row names it. Such a start replaces only a successor. Another
-//!    caller's start that leads to a successor makes that an ordinary job.
-//! 10. **The successor of a job that a caller has cancelled is cancelled too**: as it comes, or else by the end of that job. The start
+//! 9. **A job that starts its own task and id has a *successor***, whose row names it. Such a start replaces only a successor, and
+//!    its `skip` does not lead to that job. Another caller's start that leads to a successor makes that an ordinary job.
+//! 10. **The successor of a job that is cancelled is cancelled too**: as it comes, or else by the end of that job. The start
 //!     of a successor requires that its predecessor has got no verdict since it was read, so that none passes between the two.
 //! 11. **One read of a line serves many commits**, as long as each is stored. All of them decide as of the time of that read.
 
@@ -82,8 +82,14 @@ pub(crate) struct Line {
     bytes: usize,
     /// The first job that has joined the order.
     joined: Option<JobStart>,
-    /// The predecessors that were read, each with true if a caller has cancelled it.
-    predecessors: Vec<(JobId, bool)>,
+    /// Those that were read.
+    predecessors: Vec<Predecessor>,
+}
+
+struct Predecessor {
+    id: JobId,
+    first_of_loop: MessageId,
+    is_cancelled: bool,
 }
 
 impl Line {
@@ -103,16 +109,17 @@ impl Line {
         self
     }
 
-    /// Returns the predecessor whose [verdict](Self::set_verdict_of) it must know before it starts or admits this job.
+    /// Returns the predecessor that it must [know](Self::set_predecessor) before it starts or admits this job.
     pub(crate) fn unread_predecessor(&self, job: &StoredJob) -> Option<JobId> {
-        job.predecessor().filter(|id| self.predecessors.iter().all(|(known, _)| known != id))
+        job.predecessor().filter(|id| self.predecessors.iter().all(|known| known.id != *id))
     }
 
-    pub(crate) fn set_verdict_of(&mut self, predecessor: JobId, verdict: Option<&Error>) {
+    pub(crate) fn set_predecessor(&mut self, id: JobId, first_of_loop: MessageId, verdict: Option<&Error>) {
         if verdict.is_none() {
-            self.require_no_verdict(&predecessor);
+            self.require_no_verdict(&id);
         }
-        self.predecessors.push((predecessor, verdict.is_some_and(verdicts::is_by_caller)));
+        let is_cancelled = verdict.is_some_and(verdicts::ends_loop);
+        self.predecessors.push(Predecessor { id, first_of_loop, is_cancelled });
     }
 
     /// Adds the rows of a command for a job, which is given whole. Returns the job that it has come to: for a start, the one that runs.
@@ -171,7 +178,7 @@ impl Line {
 
     fn start(&mut self, job: &StoredJob, is_known: bool) -> JobId {
         let Some(other) = self.meet(job) else {
-            self.rows.append(job.started_in_line());
+            self.rows.append(job.started_in_line(self.first_of_loop(job).unwrap_or_default()));
             self.cancel_with_predecessor(job);
             return job.id().clone();
         };
@@ -194,9 +201,10 @@ impl Line {
             // The clock of its sender may be a little ahead.
             let time =
                 if delay.is_zero() { start.sent.min(self.now) } else { (start.sent + delay).min(*NEVER) };
+            let first_of_loop = self.first_of_loop(arrival).unwrap_or_default();
             self.change(id, |progress| {
                 (progress.is_delayed, progress.wakes) = (!delay.is_zero(), Some(to_millis(time)));
-                progress.expires = arrival.expiry();
+                (progress.expires, progress.first_of_loop) = (arrival.expiry(), first_of_loop);
                 arrival.predecessor_of_start().clone_into(&mut progress.predecessor);
             });
             self.cancel_with_predecessor(arrival);
@@ -226,7 +234,7 @@ impl Line {
             IfExists::Queue => return None,
             // Only its own row tells whether an undo has succeeded.
             _ if job.is_owed() || self.has_cancelled_predecessor(job) => return None,
-            IfExists::Skip => alike().next_back(),
+            IfExists::Skip => alike().rfind(|other| job.predecessor().as_ref() != Some(other.id())),
             IfExists::Replace => alike().rfind(|other| {
                 let JobRow { state, start, .. } = other.row();
                 !state.was_claimed
@@ -247,11 +255,21 @@ impl Line {
         Some(other.id().clone())
     }
 
-    fn has_cancelled_predecessor(&self, job: &StoredJob) -> bool {
-        job.predecessor().is_some_and(|id| self.predecessors.contains(&(id, true)))
+    fn predecessor_of(&self, job: &StoredJob) -> Option<&Predecessor> {
+        let id = job.predecessor()?;
+        self.predecessors.iter().find(|known| known.id == id)
     }
 
-    /// Cancels a job that has just got its row, if a caller has cancelled its predecessor.
+    /// Returns what the row of a successor is to have of its loop.
+    fn first_of_loop(&self, job: &StoredJob) -> Option<String> {
+        self.predecessor_of(job).map(|known| known.first_of_loop.to_string())
+    }
+
+    fn has_cancelled_predecessor(&self, job: &StoredJob) -> bool {
+        self.predecessor_of(job).is_some_and(|known| known.is_cancelled)
+    }
+
+    /// Cancels a job that has just got its row, if its predecessor is cancelled.
     fn cancel_with_predecessor(&mut self, job: &StoredJob) {
         if self.has_cancelled_predecessor(job) {
             self.rows.push(job.cancelled_with_predecessor());
@@ -288,7 +306,9 @@ impl Line {
         if old.expiry() != new.expiry() {
             self.rows.push(RowChange::job(old.id(), JobChange::SetExpiry(new.expiry().map(from_millis))));
         }
+        let first_of_loop = self.first_of_loop(new).unwrap_or_else(|| was.first_of_loop.clone());
         self.change(old.id(), |progress| {
+            progress.first_of_loop = first_of_loop;
             progress.expires_before_its_time = new.expires_before_its_time();
             progress.replaced = Some(to_millis(sent));
             (progress.expires, progress.context) = (new.expiry(), new.body().context().clone());

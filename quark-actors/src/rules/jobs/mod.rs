@@ -15,6 +15,7 @@ mod first_start;
 mod gathering;
 mod hold;
 mod line;
+mod loops;
 pub(crate) mod migration;
 mod place_event;
 mod places;

@@ -127,6 +127,9 @@ pub(crate) struct JobProgress {
     /// The id of the message of the job that has started it as its successor, until the start of another caller leads to it.
     #[prost(string, tag = "70")]
     pub(super) predecessor: String,
+    /// The same for the first job of its [loop](super::loops), unless it is that itself.
+    #[prost(string, tag = "71")]
+    pub(super) first_of_loop: String,
 }
 
 /// The time between a failure and the next attempt.

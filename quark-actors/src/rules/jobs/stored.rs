@@ -356,16 +356,17 @@ impl StoredJob {
     }
 
     /// The same with its expiry and its predecessor in its row, where later starts of its id see those. The job must then be absent.
-    pub(super) fn started_in_line(&self) -> Rows {
+    pub(super) fn started_in_line(&self, first_of_loop: String) -> Rows {
         let expires = self.expiry().filter(|_| self.may_meet_arrivals());
         let predecessor = self.predecessor_of_start().to_owned();
         if expires.is_none() && predecessor.is_empty() {
             return self.started().into();
         }
         let mut rows = Rows::new(vec![self.is_absent()], self.started());
-        rows.push(
-            self.update(&JobProgress { expires, predecessor, ..self.progress().clone() }, new_version()),
-        );
+        rows.push(self.update(
+            &JobProgress { expires, predecessor, first_of_loop, ..self.progress().clone() },
+            new_version(),
+        ));
         rows
     }
 

@@ -14,12 +14,12 @@ use crate::storage::jobs::{JobChange, JobId};
 use crate::storage::queues::{Queue, StoredMessage};
 use crate::values::start_options::time_text;
 
-/// How a job was cancelled by its handle, a command or the page. These words are stored, and compared.
+/// How a job was cancelled by its handle, a command or the page.
 pub(crate) const BY_CALLER: &str = "was cancelled";
 
-/// Returns true for the verdict of [such a cancellation](BY_CALLER), which also holds for the job's successors.
-pub(crate) fn is_by_caller(verdict: &Error) -> bool {
-    verdict.kind() == ErrorKind::Cancelled && verdict.message() == BY_CALLER
+/// Returns true for a verdict that also holds for the job's successors: any cancellation, but no time limit.
+pub(crate) fn ends_loop(verdict: &Error) -> bool {
+    verdict.kind() == ErrorKind::Cancelled && !is_timed_out(verdict) && !is_expired(verdict)
 }
 
 /// Returns the error with which a job ends that was cancelled. `how` goes on from "the job".

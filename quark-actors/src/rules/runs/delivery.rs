@@ -96,7 +96,6 @@ pub(crate) struct Delivery {
     overdue: OnceLock<Error>,
     /// That was known when the last turn ended, which has stored it.
     has_result_in_turn: AtomicBool,
-    has_started_itself: AtomicBool,
     has_lost_claim: AtomicBool,
     stop_flag: StopFlag,
     /// Its host can make it end. A thread can only be told.
@@ -137,7 +136,6 @@ impl Delivery {
             result,
             overdue: OnceLock::new(),
             has_result_in_turn: AtomicBool::new(false),
-            has_started_itself: AtomicBool::new(false),
             has_lost_claim: AtomicBool::new(false),
             stop_flag,
             can_be_interrupted,
@@ -447,16 +445,6 @@ impl Delivery {
                 has_successor: journal.succession().passes_signals_on(),
             })
         }))
-    }
-
-    /// Records that the job's code has started its own task and id.
-    pub(crate) fn note_own_start(&self) {
-        self.has_started_itself.store(true, Ordering::Release);
-    }
-
-    /// Returns true if arrivals must meet the job before it ends. One that it has sent itself would then end their chain.
-    pub(crate) fn ends_after_arrivals(&self) -> bool {
-        self.stored_job().may_meet_arrivals() && !self.has_started_itself.load(Ordering::Acquire)
     }
 
     /// Returns the next undos that do not fit into the ending commit, with the entry that counts them.

@@ -27,7 +27,7 @@ use super::history::{History, Holder};
 use super::interruption::Interruption;
 use crate::storage::{from_millis, to_millis, whole_millis};
 use crate::values::attempt_policy::AttemptPolicy;
-use crate::values::retry::Retry;
+use crate::values::retry::{Retry, is_refused_wait};
 
 /// The number of crashes in a row after which work is given up.
 pub(crate) const MAX_CRASHES: u32 = 5;
@@ -596,7 +596,9 @@ impl Run {
             history.pauses = history.pauses.saturating_add(1);
             cx.retry.pause(before.pauses, cx.chance)
         };
-        let is_over = advice == Some(RetryAdvice::Never) || cx.retry.is_used_up_by(history.failures);
+        let is_over = advice == Some(RetryAdvice::Never)
+            || is_refused_wait(&error)
+            || cx.retry.is_used_up_by(history.failures);
         let passed =
             cx.retry.time_limit().or(cx.give_up_after).filter(|limit| history.has_failed_for(*limit));
         let due = whole_millis(cx.now + pause);

@@ -12,7 +12,7 @@ use super::finish::Finish;
 use super::losers::Losers;
 use super::past::{Aside, End, Front, Past, Trail};
 use super::path::StepPath;
-use super::signals::{Misfit, Route, Signal, Signals, name_in};
+use super::signals::{Route, Signal, Signals, name_in};
 use crate::rules::runs::history::History;
 use crate::storage::jobs::{EntryKey, JobId, StoredEntry};
 use crate::storage::{from_millis, to_millis};
@@ -23,6 +23,8 @@ use crate::values::step_failed::StepFailed;
 
 /// The most names of unread signals that a job shows.
 const MAX_NAMED: usize = 20;
+/// The number of the remark that sets a signal aside. Stored remarks with a lower one mean nothing.
+const SET_ASIDE: u32 = 3;
 
 /// A step has one entry of each kind. Of those with a number, the highest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -64,7 +66,7 @@ pub(crate) enum EntryKind {
     /// For the job, beside its verdict: its number is a [`Dismissal`].
     Dismissed = 14,
     /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its id, and no step. With a
-    /// [`Misfit`] as its number, it is a remark on that signal.
+    /// number, it is a remark on that signal.
     Signal = 15,
     /// For the job: an operator has paused it or, with an even number, resumed it.
     Pause = 16,
@@ -217,6 +219,12 @@ pub(crate) struct Entry {
     /// For the outcome of a child that has failed: what that has reported of its failure, for the report of its parent's.
     #[prost(bytes = "bytes", tag = "50")]
     report: Bytes,
+    /// For the outcome of a wait that has taken a signal: the name of the wait was that of the signal, which so is no queue.
+    #[prost(bool, tag = "70")]
+    is_by_own_name: bool,
+    /// For the same: the ids of the signals that have not fitted, and which that one corrects.
+    #[prost(string, repeated, tag = "71")]
+    corrected: Vec<String>,
 }
 
 impl Entry {
@@ -252,9 +260,9 @@ impl Entry {
         Self { route: Route::Predecessor as i32, ..Self::of_signal(signal) }
     }
 
-    pub(crate) fn of_misfit(signal: &Signal, misfit: Misfit) -> Self {
+    pub(crate) fn of_dropped_signal(signal: &Signal) -> Self {
         let entry = Self::new(&StepPath::stored(format!("{}\nmisfit", signal.id())), EntryKind::Signal, None);
-        Self { number: misfit as u32, other: signal.request().to_owned(), ..entry }
+        Self { number: SET_ASIDE, other: signal.request().to_owned(), ..entry }
     }
 
     pub(super) fn with_successors(self, successors: Vec<String>) -> Self {
@@ -269,6 +277,14 @@ impl Entry {
     /// Gives a wait the name of its signal, or an outcome the id of the one that it has taken.
     pub(crate) fn with_signal(self, signal: Option<String>) -> Self {
         Self { other: signal.unwrap_or_default(), ..self }
+    }
+
+    pub(crate) fn by_own_name(self, is_by_own_name: bool) -> Self {
+        Self { is_by_own_name, ..self }
+    }
+
+    pub(crate) fn correcting(self, corrected: Vec<String>) -> Self {
+        Self { corrected, ..self }
     }
 
     pub(crate) fn of_dismissal(how: Dismissal) -> Self {
@@ -582,10 +598,10 @@ impl Entries {
         {
             self.signals.give_back(&id, &path);
         }
-        if entry.kind() == EntryKind::Outcome && !entry.other.is_empty() {
-            self.signals.take(&entry.other, &path);
-        } else if entry.is_of_signal && entry.outcome() != Ok(Bytes::new()) {
-            self.signals.read(&path);
+        if entry.kind() == EntryKind::Outcome {
+            self.take_signal(&path, &mut entry);
+        } else if entry.is_force() {
+            self.signals.force();
         }
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
@@ -632,13 +648,27 @@ impl Entries {
     fn add_signal(&mut self, entry: Entry) {
         let (sent, route) = (entry.due().unwrap_or(SystemTime::UNIX_EPOCH), entry.route());
         let signal = Signal::of_request(name_in(&entry.path), entry.value, entry.other).sent_at(sent);
-        match [Misfit::Returned, Misfit::Retried, Misfit::SetAside]
-            .into_iter()
-            .find(|misfit| *misfit as u32 == entry.number)
-        {
-            Some(misfit) => self.signals.add_misfit(&signal.id(), misfit),
-            None => self.signals.add(signal, route),
+        match entry.number {
+            0 => self.signals.add(signal, route),
+            SET_ASIDE => self.signals.set_aside(&signal.id()),
+            _ => {}
         }
+    }
+
+    fn take_signal(&mut self, wait: &StepPath, outcome: &mut Entry) {
+        // A stored wait that has a value, and names no signal, has read the first one of its own name.
+        if outcome.is_of_signal && outcome.other.is_empty() && outcome.outcome() != Ok(Bytes::new()) {
+            outcome.other = self.signals.first(wait.name()).map(Signal::id).unwrap_or_default();
+            outcome.is_by_own_name = true;
+        }
+        if outcome.other.is_empty() {
+            return;
+        }
+        if !outcome.is_by_own_name {
+            self.signals.add_queue(name_in(&outcome.other));
+        }
+        self.signals.take(&outcome.other, wait);
+        outcome.corrected.iter().for_each(|id| self.signals.correct(id, &outcome.other));
     }
 
     fn extend_trail(&mut self, path: &StepPath, entry: &Entry) {
@@ -729,26 +759,22 @@ impl Entries {
 
     /// The same without those that a successor gets, if the job has one.
     pub(crate) fn signals_left(&self, has_successor: bool) -> Vec<String> {
-        let was_read = |name: &str| {
-            let mut outcomes =
-                self.of_kind(EntryKind::Outcome).filter(|it| it.path.rsplit('\n').next() == Some(name));
-            // A step may have the name too. A stored outcome of a wait may lack the mark `is_of_signal`.
-            let is_of_wait = |outcome: &Entry| {
-                self.wait(&outcome.path()).is_some()
-                    || self.signals.first(name).is_some_and(|signal| *signal.value() == outcome.value)
-            };
-            outcomes.any(|it| it.other.is_empty() && it.outcome() != Ok(Bytes::new()) && is_of_wait(it))
+        // A stored outcome of a wait may lack the mark `is_of_signal`, and a step may have the name too.
+        let was_read = |signal: &Signal| {
+            let has_name = |it: &&Entry| it.path.rsplit('\n').next() == Some(signal.name());
+            let is_of_wait = |it: &Entry| self.wait(&it.path()).is_some() || *signal.value() == it.value;
+            self.signals.first(signal.name()) == Some(signal)
+                && self
+                    .of_kind(EntryKind::Outcome)
+                    .filter(has_name)
+                    .any(|it| it.other.is_empty() && it.outcome() != Ok(Bytes::new()) && is_of_wait(it))
         };
         self.signals.unread(has_successor, was_read).take(MAX_NAMED).cloned().collect()
     }
 
-    /// Returns the signal that a wait has got, or would get now. `queue` is the signal that it names.
-    pub(crate) fn signal_for(&self, path: &StepPath, queue: Option<&str>) -> Option<&Signal> {
-        match queue {
-            None => self.signals.first(path.name()),
-            Some(_) if self.has_ended(path) => self.taken_signal(path),
-            Some(name) => self.signals.untaken(name).next(),
-        }
+    /// Returns the signal that a wait for this name has got, or would get now.
+    pub(crate) fn signal_for(&self, path: &StepPath, name: &str) -> Option<&Signal> {
+        if self.has_ended(path) { self.taken_signal(path) } else { self.signals.untaken(name).next() }
     }
 
     pub(crate) fn taken_signal(&self, wait: &StepPath) -> Option<&Signal> {
@@ -812,11 +838,6 @@ impl Entries {
             !is_left_out(path)
                 && !path.outer_paths().any(|outer| self.has_ended(&outer) || is_left_out(&outer))
         })
-    }
-
-    /// Iterates over the step of each first entry and of each outcome, the newest first.
-    pub(super) fn newest_first(&self) -> impl Iterator<Item = &StepPath> {
-        self.order.iter().rev()
     }
 
     /// Iterates over the steps that were stored before the last entry of this one.

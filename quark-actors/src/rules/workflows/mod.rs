@@ -46,5 +46,5 @@ pub(crate) use self::races::{Goal, Standing};
 pub(crate) use self::retry::Retrial;
 pub(crate) use self::rows::{JournalRows, state_digest};
 pub(crate) use self::signal_tally::SignalTally;
-pub(crate) use self::signals::{MAX_UNREAD, Misfit, Signal, job_of_signal_key};
+pub(crate) use self::signals::{MAX_UNREAD, Signal, job_of_signal_key};
 pub(crate) use self::way::{CATCHING_UP, Cancellation, LOOK, ReplayPosition};

@@ -35,10 +35,8 @@ pub(crate) enum Goal {
     Condition,
     Deadline,
     Child,
-    /// `queue` is the signal that the wait names.
-    Signal {
-        queue: Option<String>,
-    },
+    /// With the name of the signal.
+    Signal(String),
     Race,
 }
 
@@ -133,9 +131,7 @@ impl Races {
         if race.branches.len() == MAX_BRANCHES {
             return invalid(&format!("is one too many; a race has at most {MAX_BRANCHES} branches"));
         }
-        if matches!(goal, Goal::Signal { queue: Some(_) })
-            && race.branches.iter().any(|other| other.goal == goal)
-        {
+        if matches!(goal, Goal::Signal(_)) && race.branches.iter().any(|other| other.goal == goal) {
             return invalid("takes the same signal as an earlier branch of its race");
         }
         race.positions.insert(path.clone(), race.branches.len());
@@ -285,7 +281,7 @@ impl Races {
         let is_ready = match branch.goal {
             _ if branch.reached.is_some() && facts.pending.has(path) => false,
             Goal::Condition => branch.was_tested,
-            Goal::Deadline | Goal::Signal { .. } => wait.is_some(),
+            Goal::Deadline | Goal::Signal(_) => wait.is_some(),
             Goal::Outcome | Goal::Child | Goal::Race => true,
         };
         if !is_ready && outcome.is_none() {
@@ -301,12 +297,12 @@ impl Races {
             }
             Goal::Deadline => passed,
             Goal::Child => entries.delivered(path).map(|end| at(end.end().unwrap_or(SystemTime::UNIX_EPOCH))),
-            Goal::Signal { queue } => {
-                let signal = match queue.as_deref() {
-                    Some(name) if outcome.is_none() => {
+            Goal::Signal(name) => {
+                let signal = match outcome {
+                    None => {
                         entries.signals().untaken(name).find(|signal| (facts.is_free)(branch.number, signal))
                     }
-                    queue => entries.signal_for(path, queue),
+                    Some(_) => entries.taken_signal(path),
                 };
                 let in_time = signal.filter(|signal| deadline.is_none_or(|end| signal.sent() <= end));
                 in_time

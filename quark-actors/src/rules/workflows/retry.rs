@@ -5,8 +5,7 @@
 //! 2. **It retries the children of those steps, and the children that the end of the job has cancelled.**
 //! 3. **Nothing changes within a step that keeps its outcome**, because no run enters that again.
 //! 4. **Cancelled steps begin again, unless they are [losers](super::losers).**
-//! 5. **A wait whose signal did not fit begins again**, and may then [set that aside](super::signals).
-//! 6. **A race whose winner runs again is open again.** The losers of any other stay closed.
+//! 5. **A race whose winner runs again is open again.** The losers of any other stay closed.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -15,7 +14,6 @@ use quark_core::Error;
 
 use super::entries::{Entries, Entry, EntryKind, Mark};
 use super::path::StepPath;
-use super::signals::{Misfit, Signal};
 use crate::storage::jobs::{EntryKey, JobId};
 use crate::values::step_failed::{JobError, StepFailed};
 
@@ -67,34 +65,7 @@ impl<'a> Retrial<'a> {
             past.ahead_of(path).is_some() && self.entries.mark(path).is_none()
         });
         marks.extend(followed.map(|path| self.entries.marked(&path, Mark::Resumed)));
-        for (wait, signal) in self.misfits() {
-            marks.extend([Entry::of_misfit(signal, Misfit::Retried), self.entries.renewed_wait(&wait)]);
-        }
         marks
-    }
-
-    /// Iterates over the waits that have failed the job because their signals did not fit, each with its signal.
-    pub(crate) fn misfits(&self) -> impl Iterator<Item = (StepPath, &Signal)> {
-        let waits = self.failed().chain(self.last_returned_misfit());
-        waits.filter_map(|wait| self.signal_of(&wait).map(|signal| (wait, signal)))
-    }
-
-    /// Returns the newest step, if that is a wait which has returned a value that does not fit.
-    fn last_returned_misfit(&self) -> Option<StepPath> {
-        let is_failed_outer = |path| self.entries.has_inner_steps(path) && self.runs_again(path);
-        let last = self.entries.newest_first().find(|path| !is_failed_outer(*path))?;
-        self.entries.signals().misfit_of(self.signal_of(last)?)?;
-        (!self.entries.get(last, EntryKind::Outcome)?.is_failure()).then(|| last.clone())
-    }
-
-    /// Returns the signal with which a wait has ended.
-    fn signal_of(&self, wait: &StepPath) -> Option<&Signal> {
-        let outcome = self.entries.get(wait, EntryKind::Outcome)?;
-        let has_signal = outcome.is_of_signal() && !outcome.outcome().is_ok_and(|value| value.is_empty());
-        self.entries
-            .taken_signal(wait)
-            .or_else(|| self.entries.signals().first(wait.name()))
-            .filter(|_| has_signal)
     }
 
     /// Iterates over the steps that would repeat a call whose key has ended.

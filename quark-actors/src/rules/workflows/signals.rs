@@ -1,12 +1,13 @@
 //! The signals that a job has got, and which of them its waits have taken. No I/O or clocks.
 //!
 //! 1. **Every signal is kept**, once for each request.
-//! 2. **A wait under the signal's own name reads the first**, and takes nothing.
-//! 3. **A wait that names a signal takes the oldest that no such wait has taken.** Such a name is a *queue*.
-//! 4. **A wait that begins again gives its signal back**, as one does that has lost a race in the last moment.
-//! 5. **Signals that a predecessor has passed on come first**, and their names are queues.
-//! 6. **A signal whose value has failed its job is read once more after the retry**, because a deploy may have fixed the type. If it
-//!    still does not fit, it is *set aside*: no wait gets it, and it counts as unread.
+//! 2. **A wait takes the oldest signal of its name that no other wait has taken.**
+//! 3. **A wait that begins again gives its signal back**, as one does that has lost a race in the last moment.
+//! 4. **A successor gets the signals of a *queue***, which is a name that a wait has given beside its own. They come first there, and
+//!    their names are queues.
+//! 5. **A signal whose value does not fit its wait holds the job**, unless a later one fits. That one *corrects* it, and counts as sent
+//!    at its time. An operator's retry with force drops it instead.
+//! 6. **A signal that is corrected or dropped is *set aside***: no wait gets it, and it counts as unread.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -63,15 +64,6 @@ pub(super) enum Route {
     Predecessor = 2,
 }
 
-/// What has become of a signal whose value does not fit. It is stored, so the numbers are frozen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Misfit {
-    /// Its wait has returned it nevertheless, as in C and C++.
-    Returned = 1,
-    Retried = 2,
-    SetAside = 3,
-}
-
 impl Signal {
     pub(crate) fn new(name: &str, value: Bytes, key: Option<&str>) -> Self {
         let keyed = |key| format!("{KEYED}{}", MessageId(u128::from_be_bytes(Md5::digest(key).into())));
@@ -99,6 +91,11 @@ impl Signal {
     /// Returns the name of the stored key that keeps a repetition from the next job of its line.
     pub(crate) fn key_of_line(&self) -> Option<Text> {
         (self.is_for_line && self.has_key()).then(|| format!("{SIGNAL_KEY}{}", self.id()).into())
+    }
+
+    /// The same for the other jobs of the loop that has begun with `first`, however it is sent to those.
+    pub(crate) fn key_of_loop(&self, first: MessageId) -> Option<Text> {
+        self.has_key().then(|| format!("{SIGNAL_KEY}{}\n{first}", self.id()).into())
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -153,14 +150,10 @@ const OWN: usize = usize::MAX / 2;
 /// The signals of one name, by their places.
 #[derive(Default)]
 struct Named {
-    /// All that are not set aside.
-    usable: BTreeSet<usize>,
-    /// Those of them that no wait has taken.
+    /// Those that no wait has taken, and that are not set aside.
     untaken: BTreeSet<usize>,
     has_set_aside: bool,
     is_queue: bool,
-    /// The waits under this name that have read the first.
-    readers: BTreeSet<StepPath>,
 }
 
 #[derive(Default)]
@@ -171,7 +164,10 @@ pub(crate) struct Signals {
     places: BTreeMap<String, usize>,
     /// Their ids, each with the waits that have it.
     taken: BTreeMap<String, BTreeSet<StepPath>>,
-    misfits: BTreeMap<String, Misfit>,
+    /// The ids of those that are set aside.
+    set_aside: BTreeSet<String>,
+    /// So many had come before an operator's last retry with force.
+    forced: usize,
 }
 
 impl Signals {
@@ -200,26 +196,37 @@ impl Signals {
 
     /// Records that a wait has taken the signal with this [id](Signal::id).
     pub(super) fn take(&mut self, id: &str, wait: &StepPath) {
-        self.add_queue(name_in(id));
         self.taken.entry(id.to_owned()).or_default().insert(wait.clone());
         self.update(id);
     }
 
-    /// Records that a wait has read the first signal of its own name.
-    pub(super) fn read(&mut self, wait: &StepPath) {
-        self.named(wait.name()).readers.insert(wait.clone());
-    }
-
     pub(super) fn give_back(&mut self, id: &str, wait: &StepPath) {
         self.taken.get_mut(id).map(|waits| waits.remove(wait));
-        self.by_name.get_mut(wait.name()).map(|named| named.readers.remove(wait));
         self.update(id);
     }
 
-    pub(super) fn add_misfit(&mut self, id: &str, misfit: Misfit) {
-        let known = self.misfits.entry(id.to_owned()).or_insert(misfit);
-        *known = misfit.max(*known);
+    pub(super) fn set_aside(&mut self, id: &str) {
+        self.set_aside.insert(id.to_owned());
         self.update(id);
+    }
+
+    /// Records that the signal with the id `by` stands for one that has not fitted.
+    pub(super) fn correct(&mut self, id: &str, by: &str) {
+        self.set_aside(id);
+        let sent = self.with_id(id).map(|unfit| unfit.sent);
+        if let Some(signal) = self.places.get(by).and_then(|place| self.by_place.get_mut(place)) {
+            signal.sent = signal.sent.min(sent.unwrap_or(i64::MAX));
+        }
+    }
+
+    /// Records an operator's retry with force.
+    pub(super) fn force(&mut self) {
+        self.forced = self.places.len();
+    }
+
+    /// Returns true for a signal that is to be dropped if it does not fit.
+    pub(crate) fn is_forced(&self, signal: &Signal) -> bool {
+        self.place_of(signal) % OWN < self.forced
     }
 
     fn named(&mut self, name: &str) -> &mut Named {
@@ -229,22 +236,25 @@ impl Signals {
     /// Puts a signal into the sets of its name, or takes it out.
     fn update(&mut self, id: &str) {
         let Some(place) = self.places.get(id).copied() else { return };
-        let is_usable = self.misfits.get(id) != Some(&Misfit::SetAside);
-        let is_untaken = is_usable && self.taken.get(id).is_none_or(BTreeSet::is_empty);
-        let Named { usable, untaken, has_set_aside, .. } = self.named(name_in(id));
-        *has_set_aside |= !is_usable;
-        for (places, is_one) in [(usable, is_usable), (untaken, is_untaken)] {
-            let _ = if is_one { places.insert(place) } else { places.remove(&place) };
-        }
+        let is_set_aside = self.set_aside.contains(id);
+        let is_untaken = !is_set_aside && self.taken.get(id).is_none_or(BTreeSet::is_empty);
+        let Named { untaken, has_set_aside, .. } = self.named(name_in(id));
+        *has_set_aside |= is_set_aside;
+        let _ = if is_untaken { untaken.insert(place) } else { untaken.remove(&place) };
     }
 
     /// Iterates in order over all that are not set aside.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Signal> {
-        self.by_place.values().filter(|signal| self.misfit_of(signal) != Some(Misfit::SetAside))
+        self.by_place.values().filter(|signal| !self.is_set_aside(signal))
     }
 
-    pub(crate) fn first(&self, name: &str) -> Option<&Signal> {
-        self.by_place.get(self.by_name.get(name)?.usable.first()?)
+    pub(crate) fn is_set_aside(&self, signal: &Signal) -> bool {
+        self.set_aside.contains(&signal.id())
+    }
+
+    /// Returns the oldest signal of a name that is not set aside, also if it is taken.
+    pub(super) fn first(&self, name: &str) -> Option<&Signal> {
+        self.all().find(|signal| signal.name == name)
     }
 
     pub(crate) fn with_id(&self, id: &str) -> Option<&Signal> {
@@ -260,21 +270,6 @@ impl Signals {
         self.by_name.iter().map(|(name, named)| (name.as_str(), named.untaken.len()))
     }
 
-    /// Returns true if a wait has read the first signal of this name, and none takes one after another.
-    pub(crate) fn needs_only_first(&self, name: &str) -> bool {
-        self.by_name.get(name).is_some_and(|named| !named.is_queue && !named.readers.is_empty())
-    }
-
-    pub(crate) fn misfit_of(&self, signal: &Signal) -> Option<Misfit> {
-        self.misfits.get(&signal.id()).copied()
-    }
-
-    /// Returns another wait that has read the same signal as this one.
-    pub(crate) fn other_reader(&self, wait: &StepPath) -> Option<&StepPath> {
-        let readers = &self.by_name.get(wait.name())?.readers;
-        readers.iter().find(|other| *other != wait).filter(|_| readers.contains(wait))
-    }
-
     /// Iterates in order over the signals that a successor gets: those for the line that are left in queues.
     pub(crate) fn for_successor(&self) -> impl Iterator<Item = &Signal> {
         self.by_place.iter().filter(|(place, _)| self.is_for_successor(**place)).map(|(_, signal)| signal)
@@ -283,25 +278,21 @@ impl Signals {
     fn is_for_successor(&self, place: usize) -> bool {
         let signal = &self.by_place[&place];
         let named = &self.by_name[&signal.name];
-        let was_read = !named.readers.is_empty() && named.usable.first() == Some(&place);
-        signal.is_for_line && named.is_queue && named.untaken.contains(&place) && !was_read
+        signal.is_for_line && named.is_queue && named.untaken.contains(&place)
     }
 
-    /// Iterates over the names of the signals that no wait has read, and that no successor gets. `was_read` is asked about the
-    /// first signal of a name that has no known reader.
+    /// Iterates over the names of the signals that no wait has read, and that no successor gets. `was_read` is asked about each
+    /// that no wait is known to have taken.
     pub(super) fn unread(
         &self,
         has_successor: bool,
-        was_read: impl Fn(&str) -> bool,
+        was_read: impl Fn(&Signal) -> bool,
     ) -> impl Iterator<Item = &String> {
-        let has_unread = move |(name, named): &(&String, &Named)| match named.usable.len() {
-            _ if named.has_set_aside => true,
-            _ if named.is_queue => {
-                named.untaken.iter().any(|place| !has_successor || !self.is_for_successor(*place))
-            }
-            1 => named.readers.is_empty() && !was_read(name),
-            count => count > 1,
+        let is_unread = move |place: &usize| {
+            !(has_successor && self.is_for_successor(*place) || was_read(&self.by_place[place]))
         };
+        let has_unread =
+            move |(_, named): &(&String, &Named)| named.has_set_aside || named.untaken.iter().any(&is_unread);
         self.by_name.iter().filter(has_unread).map(|(name, _)| name)
     }
 }

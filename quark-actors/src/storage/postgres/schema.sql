@@ -2323,7 +2323,7 @@ FROM quark.job WHERE number > 0 AND status <> '';
 -- A `note` is protobuf. It begins with \xb801 if it has a count: the kind of a mark, or the place of an outcome's undo.
 CREATE OR REPLACE VIEW quark.steps AS
 SELECT j.cluster, j.type, j.id, quark.job_id(j.type, j.id, j.job) AS job, replace(s.name, E'\n', '/') AS step,
-    CASE WHEN s.has_undo AND j.ended IS NOT NULL AND j.status <> 'done' THEN 'undone'
+    CASE WHEN s.has_undo AND j.ended IS NOT NULL AND j.status <> 'done' THEN 'undo_sent'
         WHEN s.mark = '\xb80102' THEN 'skipped'
         WHEN s.ended IS NOT NULL THEN CASE WHEN s.error IS NULL THEN 'done' ELSE 'failed' END
         WHEN s.mark IN ('\xb80101', '\xb80103') THEN 'cancelled'

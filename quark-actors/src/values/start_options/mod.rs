@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 
 use md5::{Digest as _, Md5};
 use prost::Message;
+use quark_core::host::RetryAdvice;
 use quark_core::{Error, ErrorKind, Result, Text, host};
 
 pub(crate) use self::table::time_text;
@@ -217,6 +218,10 @@ impl Terms {
         self.check_values()?;
         if !has_id && self.if_exists() != IfExists::Queue {
             return Err(self.refusal_of_if_exists("needs an id, which says what counts as the same task"));
+        }
+        if !self.predecessor.is_empty() && self.if_exists() == IfExists::Skip && !self.has_delay() {
+            let problem = "the running job has this task and id itself; to go on at once, use \"replace\", or else give a delay";
+            return Err(self.refusal_of_if_exists(problem).with_retry_advice(RetryAdvice::Never));
         }
         if !self.is_task {
             let problem = "is only for tasks, and not for the jobs of actors";

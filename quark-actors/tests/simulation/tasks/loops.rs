@@ -21,6 +21,8 @@ pub(super) struct Round {
     after: String,
     /// The number of rounds that follow.
     left: usize,
+    /// Some rounds start the next one with `skip`, which would lead to the job of another caller.
+    skips: bool,
 }
 
 impl Book {
@@ -28,14 +30,15 @@ impl Book {
         self.succeeded.lock().unwrap().push(round.after);
         let Some(left) = round.left.checked_sub(1) else { return Ok(()) };
         let own = job.operation().expect("it is a job").id.to_string();
-        let next = Script::Round(Round { after: own.clone(), left })
+        let next = Script::Round(Round { after: own.clone(), left, ..round })
             .letter()
             .id(ID)
             .delay(pick(&[0, 300].map(millis)));
         let jobs = Jobs::of(job.silo());
         // Its number says how it starts the next one, so that a repetition does the same.
-        let start = || match left % 2 {
+        let start = || match left % 3 {
             0 => jobs.start(next.clone().if_exists(IfExists::Replace)),
+            1 if round.skips => jobs.start(next.clone().if_exists(IfExists::Skip).delay(millis(300))),
             _ => jobs.start(next.clone()).idempotency_key(own.clone()),
         };
         sleep(up_to(millis(500))).await;
@@ -48,9 +51,10 @@ impl Book {
 impl Starter<'_> {
     pub(super) async fn loop_beside_others(&self) -> Result<(), String> {
         let (run, told) = (&self.book.run, |error| format!("loop: {error}"));
-        self.start(Script::Round(Round { after: String::new(), left: 12 }).letter().id(ID)).await?;
-        let mut guests = Vec::new();
-        for number in 0..fastrand::usize(..3) {
+        let (mut guests, count) = (Vec::new(), fastrand::usize(..3));
+        let first = Round { after: String::new(), left: 12, skips: count == 0 };
+        let first = self.start(Script::Round(first).letter().id(ID)).await?;
+        for number in 0..count {
             sleep(up_to(millis(1_000))).await;
             guests.push((number, self.start(Script::Guest(number).letter().id(ID)).await?));
         }
@@ -65,6 +69,15 @@ impl Starter<'_> {
         }
         let mut cancelled = Vec::new();
         sleep(up_to(millis(2_000))).await;
+        if fastrand::bool() {
+            // Its first job has usually ended by now.
+            let open = self.jobs[1].oldest("Saga", ID).await.map_err(told)?;
+            let first = self.any().job(first.id().clone());
+            insist(|| first.cancel()).await.map_err(told)?;
+            if open.is_some() && open == self.jobs[1].oldest("Saga", ID).await.map_err(told)? {
+                run.fail("cancelling any job of a loop ends the loop", format!("{open:?} goes on"));
+            }
+        }
         while let Some(id) = self.jobs[1].oldest("Saga", ID).await.map_err(told)? {
             let job = self.any().job(id.clone());
             insist(|| job.cancel()).await.map_err(told)?;

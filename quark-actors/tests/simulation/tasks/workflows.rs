@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use quark_actors::jobs::{IfExists, JobHandle, JobStatus, Jobs, Signal};
 use quark_actors::messages::{InOperation as _, Letter};
-use quark_actors::steps::{self, Limit, child_step, next_signal, step};
+use quark_actors::steps::{self, Limit, child_step, next_signal, signal, step};
 use quark_actors::{Beside, Refusal, Result, actor};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -88,7 +88,11 @@ impl Saga {
         match script {
             Script::Signals { last, timeout } => {
                 for round in 0.. {
-                    if let Some(piece) = next_signal(&job, format!("wait {round}"), "piece", timeout).await? {
+                    let wait = match round {
+                        0 => signal(&job, "piece", timeout),
+                        _ => next_signal(&job, format!("wait {round}"), "piece", timeout),
+                    };
+                    if let Some(piece) = wait.await? {
                         done.push(step(&job, format!("work {round}"), || book.work(piece, *silo)).await?);
                     }
                     if done.last() == Some(&last) {
@@ -246,6 +250,11 @@ impl Starter<'_> {
         let job = self.start(Script::Signals { last, timeout }.letter().id("inbox")).await?;
         for (place, piece) in pieces.iter().enumerate() {
             sleep(up_to(pick(&[20, 1_500].map(millis)))).await;
+            if one_in(4) {
+                let unfit = Signal::new("piece", "no number").idempotency_key(format!("unfit {piece}"));
+                insist(|| job.send(unfit.clone())).await.map_err(|error| format!("signal: {error}"))?;
+                sleep(up_to(pick(&[20, 1_500].map(millis)))).await;
+            }
             let repeated = (place > 0 && one_in(2)).then(|| pick(&pieces[..place]));
             repeated.inspect(|_| self.book.run.count(Situation::RepeatedSignal));
             for piece in repeated.into_iter().chain([*piece]) {
@@ -277,6 +286,12 @@ impl Starter<'_> {
                 if !insist(|| self.any().send_to_task("Saga", RELAY, signal.clone())).await.map_err(told)? {
                     return Err(format!("the signal {number} has found no job of the relay"));
                 }
+            }
+            // The loop has this key already, whichever of its jobs has got it.
+            if let Some(id) = self.jobs[1].oldest("Saga", RELAY).await.map_err(told)? {
+                let signal = Signal::new("number", number).idempotency_key(number.to_string());
+                let current = self.any().job(id);
+                insist(|| current.send(signal.clone())).await.map_err(told)?;
             }
             if number == 1 && !job.status().await.map_err(told)?.has_ended() {
                 self.book.run.count(Situation::PassedOnSignal);

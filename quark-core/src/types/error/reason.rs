@@ -1,6 +1,6 @@
 //! Why an error has occurred, where Quark acts on more than its kind.
 
-/// Tells errors of one kind apart. The numbers are stored, and do not travel between silos. Not a stable interface.
+/// Tells errors of one kind apart. The numbers are stored, and do not travel between silos unless they say so. Not a stable interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// A job has outlasted its timeout.
@@ -15,6 +15,8 @@ pub enum Reason {
     Expired = 7,
     /// Code has run to its end, and its result cannot be stored as it is. So its job sends no undos.
     UnfitResult,
+    /// Code has waited for a job while a task holds its slot for that code. This one also reaches callers, as their inner error.
+    WaitInSlot = 20,
     /// The run of a job has ended because the job only waits. This one is never stored.
     Suspended = 100,
 }
@@ -24,7 +26,7 @@ impl Reason {
     #[must_use]
     pub fn from_number(number: i32) -> Option<Self> {
         use Reason::*;
-        [JobTimeout, TurnTimeout, NoTimeLeft, ExpiredWrite, Expired, UnfitResult]
+        [JobTimeout, TurnTimeout, NoTimeLeft, ExpiredWrite, Expired, UnfitResult, WaitInSlot]
             .into_iter()
             .find(|reason| *reason as i32 == number)
     }

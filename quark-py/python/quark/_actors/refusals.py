@@ -221,7 +221,9 @@ def _cause_data(error: BaseException) -> Optional[bytes]:
         return None
     import json
 
-    return json.dumps({"cause": {"code": inner.code, "message": inner.message, "delivered": inner.delivered}}).encode()
+    cause = {"code": inner.code, "message": inner.message, "delivered": inner.delivered}
+    reason = vars(inner).get("_quark_reason")
+    return json.dumps({"cause": cause if reason is None else {**cause, "reason": reason}}).encode()
 
 
 def _converter(kind: Type[ActorError], name: str) -> "Converter":
@@ -281,6 +283,7 @@ def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bo
         with contextlib.suppress(Exception):
             cause = msgspec.json.decode(data)["cause"]
             failed.inner = failed.__cause__ = error_from_code(cause["code"], cause["message"], cause["delivered"], False)
+            vars(failed.inner)["_quark_reason"] = cause["reason"]
         return failed
     if str(sent.get("class")) in _VERDICTS:
         failed = _VERDICTS[sent["class"]](message, delivered=delivered)

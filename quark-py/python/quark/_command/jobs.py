@@ -213,8 +213,8 @@ def _causes(options: Options, admin: Admin) -> None:
     if options.json:
         output.print_json({**cause._asdict(), "example": cause.example._asdict()} for cause in causes)
     for cause in () if options.json else causes:
-        undone = f", {cause.undone:,} of them undone" if cause.undone else ""
-        print(output.printable(f"{output.some(cause.jobs, 'job')}{undone}: {cause.text}"))
+        sent = f", {cause.undo_sent:,} of them with compensations sent" if cause.undo_sent else ""
+        print(output.printable(f"{output.some(cause.jobs, 'job')}{sent}: {cause.text}"))
         print(output.fitting(output.printable(f"    such as {cause.example.id}")))
         print(output.fitting(output.printable(f"    {error_text(cause.example.error)}")))
     if not causes and not options.json:

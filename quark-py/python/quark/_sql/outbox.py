@@ -32,7 +32,6 @@ class Message:
         self._predecessor: Optional[_quark.Steps] = None
         if (job := running_job()) is not None and (running_task(), job.actor_id) == self.letter[:2]:
             self._predecessor = job.steps()
-            self._predecessor.note_own_start()
             if letter.terms is not None:
                 inherited = json.loads(self._predecessor.options_of_successor())
                 terms = letter.terms._replace(options=inherited, predecessor=self._predecessor.job_id)

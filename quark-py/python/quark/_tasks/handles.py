@@ -6,7 +6,6 @@ from datetime import datetime, timezone
 from typing import Any, Callable, Generic, Optional, TypeVar
 
 from .. import _quark
-from .._actors.retries import final
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
@@ -16,7 +15,7 @@ from .._sql import stand_in, turns, uncommitted
 from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
-from .._workflows.step_levels import running_task
+from .._workflows.step_levels import holds_slot
 from . import eager, signalling, skipped_pauses
 from .definition import METHOD, defined, started
 
@@ -43,6 +42,8 @@ class TaskHandle(JobHandle[_Result]):
         wait = functools.partial(super().result, timeout)
         if self._is_uncommitted():
             return uncommitted.result(self.id, wait, self._is_awaited)
+        if holds_slot():
+            return wait()
         if (runner := eager.runner(self._location)) is None:
             return skipped_pauses.result(self._location, self.id, wait, timeout, self._is_awaited)
         work = runner.work_before_result(self.id, timeout)
@@ -96,10 +97,6 @@ class TaskHandle(JobHandle[_Result]):
         return framework is not None and self.id in framework.started()
 
     def _check_may_wait(self) -> None:
-        if (task := running_task()) is not None:
-            problem = "would wait for another task, and keep the slot that this may need"
-            advice = 'make that a child, as in quark.step("name", task, …)'
-            raise final(InvalidArgumentError(f"result() within the task {task} {problem}; {advice}"))
         if not self._is_awaited and stores.framework is not None and stores.framework.before_wait():
             info = job_info(self._find().info(None))
             if info.ended is None:

@@ -30,7 +30,7 @@ from .._values import shapes
 from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
 from . import progress
-from .step_levels import note_effect
+from .step_levels import holds_slot, note_effect
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -147,8 +147,9 @@ class StepInfo(NamedTuple):
 
     #: Its name, behind those of its outer steps: ``agent/ask``.
     name: str
-    #: ``running``, ``waiting``, ``done``, ``refused``, ``failed`` or ``undone``; ``cancelled`` if the job's code has
-    #: cancelled it, or it was open when its job ended; ``skipped`` if a later run has left it out.
+    #: ``running``, ``waiting``, ``done``, ``refused`` or ``failed``; ``undo_sent`` once its undo is sent, which may yet
+    #: fail; ``cancelled`` if the job's code has cancelled it, or it was open when its job ended; ``skipped`` if a later
+    #: run has left it out.
     status: str
     #: When its last attempt has begun, or when it was first stored if that is earlier.
     began: datetime
@@ -259,11 +260,15 @@ class JobHandle(NamesJob, Generic[_Result]):
         """Waits until the job has ended, and returns its result.
 
         Raises the job's refusal, :class:`JobFailed`, :class:`JobCancelled`, or :class:`QuarkTimeoutError`, after which
-        the job goes on.
+        the job goes on. Within a task, and in a method that a task has called, it raises
+        :class:`InvalidArgumentError` unless the job has ended.
         """
-        self._check_may_wait()
+        if not (is_in_slot := holds_slot()):
+            self._check_may_wait()
 
         def ask(bridge: Optional[_quark.Bridge]) -> Any:
+            if is_in_slot:
+                return self._find().result_in_slot(bridge)
             wait = functools.partial(self._find().result, bridge)
             return wait(timeout) if self._is_awaited else wait_for_job(self._id, wait, timeout)
 
@@ -307,8 +312,8 @@ class JobHandle(NamesJob, Generic[_Result]):
         return answer
 
     def cancel(self) -> Awaitable[None]:
-        """Cancels the job, unless it has ended. From the return on, no step with an undo and no child begins. The job
-        ends when those that have begun have, and sends its undos.
+        """Cancels the job, unless it has ended, and the other open jobs of its loop. From the return on, no step with
+        an undo and no child begins. The job ends when those that have begun have, and sends its undos.
         """
         answer: Awaitable[None] = asked(self._is_awaited, self._find().cancel)
         return answer

@@ -13,6 +13,7 @@ from .._actors.interleaving import View
 from .._actors.retries import final
 from .._fence.cancellation import is_about_to_be_cancelled
 from .._runtime.owner import running, running_step
+from .._runtime.requests import current
 from .unawaited import Unawaited
 
 if TYPE_CHECKING:
@@ -315,6 +316,14 @@ def running_task() -> Optional[str]:
     view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
     is_task = isinstance(view, View) and view.job.actor_id is not None and hasattr(view.actor, "_quark_task")
     return str(view.actor.type_name) if is_task else None
+
+
+def holds_slot() -> bool:
+    """Returns whether the running code is that of a task, or of a method for which a task waits."""
+    if running_task() is not None:
+        return True
+    origin = current.get()
+    return isinstance(origin, (_quark.Request, _quark.Scope)) and _quark.holds_slot(origin)
 
 
 def is_in_atomic_task() -> bool:

@@ -232,7 +232,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                     if what == "done":
                         break
                     report = await self._do(step, given, task.get_loop())
-                if self._plan.signal is not None and self._level.is_within_finished:
+                if self._plan.kind == "signal" and self._level.is_within_finished:
                     raise asyncio.CancelledError("the wait has lost its race, and leaves its signal to the next one")
             except asyncio.CancelledError:
                 step.cancel()
@@ -613,7 +613,7 @@ class Wait(_Entry[_Result]):
             value = checked(f"the signal {self._plan.signal or self._plan.name!r}", converter)(signal)
             return self._results.write(value)
         except Exception as error:
-            return requests.describe(TypeError(str(error))), None, False, "never", None
+            return requests.encodable(str(error)), None, False, "never", None
 
     def _look(self, state: Optional[tuple[int, bytes]]) -> Any:
         seen: Any = _Seen(self._level.job, state)
@@ -712,8 +712,8 @@ def until(
 
         is_approved = await quark.until("approved", timeout=timedelta(days=3))
 
-    That is always the first of its name. With ``signal``, it takes the oldest one of that name which no such wait has
-    taken.
+    Each wait takes the oldest signal that no other wait has taken. ``signal`` is the name of the signal if the wait
+    has another, as in a loop.
 
         review = await quark.until(f"round {number}", signal="review")
 

@@ -27,7 +27,7 @@ class Found(NamedTuple):
     job: JobInfo
     retries: int
     cause: str
-    is_undone: bool
+    has_sent_undos: bool
     #: Orders the jobs of one actor.
     number: int
 

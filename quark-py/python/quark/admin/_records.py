@@ -13,7 +13,7 @@ class Cause(NamedTuple):
     text: str
     jobs: int
     #: So many of them have sent undos. They cannot be retried, only run again.
-    undone: int
+    undo_sent: int
     #: The newest.
     example: JobInfo
 

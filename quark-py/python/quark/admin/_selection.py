@@ -134,10 +134,10 @@ class JobSelection:
 
 def causes_among(all_found: Iterator[Found]) -> list[Cause]:
     causes: dict[str, Cause] = {}
-    for job, _, text, is_undone, _ in all_found:
+    for job, _, text, has_sent_undos, _ in all_found:
         if text:
-            _, jobs, undone, example = causes.get(text) or (text, 0, 0, job)
-            causes[text] = Cause(text, jobs + 1, undone + is_undone, example)
+            _, jobs, undo_sent, example = causes.get(text) or (text, 0, 0, job)
+            causes[text] = Cause(text, jobs + 1, undo_sent + has_sent_undos, example)
     return sorted(causes.values(), key=lambda cause: -cause.jobs)
 
 

@@ -160,7 +160,7 @@ fn line_after(
     rows.extend(is_arrival.then(|| arrival.row().clone()));
     let mut line = Line::new(rows, now());
     if let Some(id) = line.unread_predecessor(new) {
-        line.set_verdict_of(id, verdict);
+        line.set_predecessor(id.clone(), id.message(), verdict);
     }
     let runs = match is_arrival {
         true => line.apply(&arrival, &Command::Admit(None)),

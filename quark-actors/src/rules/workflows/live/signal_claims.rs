@@ -13,11 +13,22 @@ pub(super) struct SignalClaims {
     offered: Vec<(u64, String)>,
     /// The open waits that have found their signals, with the places of those in their order.
     found: Vec<(u64, usize)>,
+    /// The ids of the signals that do not fit open waits.
+    unfit: Vec<(u64, String)>,
 }
 
 impl SignalClaims {
     /// Leaves the signal of a wait that has ended to the others. Returns true if it had found one.
     pub(super) fn end(&mut self, step: u64, open: &mut OpenSteps) -> bool {
+        self.unfit.retain(|(other, _)| *other != step);
+        self.release(step, open)
+    }
+
+    fn unfit_for(&self, step: u64) -> Vec<String> {
+        self.unfit.iter().filter(|(other, _)| *other == step).map(|(_, id)| id.clone()).collect()
+    }
+
+    fn release(&mut self, step: u64, open: &mut OpenSteps) -> bool {
         for (_, id) in self.offered.extract_if(.., |(other, _)| *other == step) {
             open.wake_for_signal(name_in(&id));
         }
@@ -35,28 +46,23 @@ impl Inner {
 }
 
 impl Journal {
-    /// Returns the signal of a wait, which counts only if it was sent by the wait's end. Without one, the step waits if it `may_wait`.
-    /// With `takes_it`, no other such wait gets that signal.
-    pub(crate) fn signal_or_wait(
-        &self,
-        step: u64,
-        wait: Wait,
-        takes_it: bool,
-        may_wait: bool,
-    ) -> Option<Signal> {
+    /// Keeps a signal for a wait, and returns it. Without one, the step waits if it `may_wait`. A signal counts only if it was sent by
+    /// the wait's end, or corrects one that was.
+    pub(crate) fn signal_or_wait(&self, step: u64, wait: Wait, may_wait: bool) -> Option<Signal> {
         self.change(|inner| {
             let (name, all) = (wait.signal.as_deref().unwrap_or_default(), inner.entries.signals());
-            let is_free = |signal: &&Signal| inner.is_free_for(step, signal);
-            let is_in_time = |signal: &&Signal| wait.until.is_none_or(|end| signal.sent() <= end);
-            let found = if takes_it { all.untaken(name).find(is_free) } else { all.first(name) };
-            let found = found.filter(is_in_time).cloned();
+            let unfit = inner.signal_claims.unfit_for(step);
+            let is_free = |signal: &&Signal| inner.is_free_for(step, signal) && !unfit.contains(&signal.id());
+            let is_in_time =
+                |signal: &&Signal| !unfit.is_empty() || wait.until.is_none_or(|end| signal.sent() <= end);
+            let found = all.untaken(name).find(is_free).filter(is_in_time).cloned();
             match &found {
-                Some(signal) if takes_it => {
+                Some(signal) => {
                     inner.signal_claims.offered.retain(|(other, _)| *other != step);
                     inner.signal_claims.offered.push((step, signal.id()));
                 }
                 None if may_wait => inner.open.set_activity(step, Activity::Waits(wait)),
-                _ => {}
+                None => {}
             }
             found
         })
@@ -97,10 +103,18 @@ impl Journal {
         let _ = tokio::time::timeout(CATCHING_UP, is_first).await;
     }
 
-    /// Has a wait give up the signal that it has found, so that it can look for another.
-    pub(crate) fn pass_over_signal(&self, step: u64) {
-        self.change(|inner| inner.signal_claims.end(step, &mut inner.open));
+    /// Has a wait give up the signal that it has found, so that it can look for another. `unfit` is its id, unless it is dropped.
+    pub(crate) fn pass_over_signal(&self, step: u64, unfit: Option<String>) {
+        self.change(|inner| {
+            inner.signal_claims.unfit.extend(unfit.map(|id| (step, id)));
+            inner.signal_claims.release(step, &mut inner.open)
+        });
         self.decided.notify_waiters();
+    }
+
+    /// Returns the ids of the signals that a wait has passed over.
+    pub(crate) fn unfit_signals(&self, step: u64) -> Vec<String> {
+        self.lock().signal_claims.unfit_for(step)
     }
 
     /// Returns the signal that a wait has found.

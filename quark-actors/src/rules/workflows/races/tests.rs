@@ -22,8 +22,9 @@ fn outcome(step: &str) -> Entry {
     Entry::with_outcome(&path(step), EntryKind::Outcome, Ok("1".into()))
 }
 
+/// Stands for a wait for the signal with the name of its branch.
 fn signal() -> Goal {
-    Goal::Signal { queue: None }
+    Goal::Signal(String::new())
 }
 
 #[derive(Default)]
@@ -46,6 +47,7 @@ impl Run {
         self.races.add(path(race));
         for (name, goal) in ["a", "b"].into_iter().zip(goals) {
             self.steps += 1;
+            let goal = if goal == signal() { Goal::Signal(name.into()) } else { goal };
             assert_eq!(self.races.add_branch(self.steps, &path(race).with(name).unwrap(), goal), Ok(true));
         }
         self.races.start(&path(race), at(0)).unwrap();
@@ -71,7 +73,7 @@ impl Run {
     fn happen(&mut self, step: &str, goal: &Goal, time: Option<u64>) {
         match (goal, time) {
             (Goal::Deadline, _) => self.wait(step, time.or(Some(NOW + 1))),
-            (Goal::Signal { .. }, _) => {
+            (Goal::Signal(_), _) => {
                 self.wait(step, None);
                 time.into_iter().for_each(|time| drop(self.send(path(step).name(), time)));
             }
@@ -206,7 +208,7 @@ fn a_loser_gives_back_the_signals_that_no_step_has_followed() {
 
 #[test]
 fn a_race_needs_branches_that_can_be_told_apart() {
-    let (mut races, queue) = (Races::default(), || Goal::Signal { queue: Some("event".into()) });
+    let (mut races, queue) = (Races::default(), || Goal::Signal("event".into()));
     races.add(path("r"));
     assert!(races.start(&path("r"), at(0)).is_err());
     assert!(
