@@ -77,7 +77,7 @@ struct Problem {
     /// Returns whether nothing is lost without a member that its struct lacks.
     bool may_ignore(const std::string &name, const Value &value) {
         has_ignored = true;
-        if (shape == nullptr || value.is_null() || name == "$quark" || (shape->contains("forced") && (*shape)["forced"] == true)) return true;
+        if (shape == nullptr || value.is_null() || name == "$quark" || shape->contains("forced") || shape->contains("foreign")) return true;
         const auto defaults = shape->find("defaults");
         return defaults != shape->end() && defaults->contains(name) && nlohmann::json((*defaults)[name]) == nlohmann::json(value);
     }

@@ -19,6 +19,7 @@ pub(super) struct Shape {
     defaults: BTreeMap<String, Value>,
     pub(super) carried: Vec<String>,
     pub(super) forced: bool,
+    foreign: bool,
     pub(super) unfit: Option<String>,
 }
 
@@ -34,12 +35,14 @@ impl Shape {
 
     /// Checks that nothing is lost with the members at these places, which a reader has ignored.
     pub(super) fn check_ignored(&self, data: &[u8], places: &[Vec<String>]) -> serde_json::Result<()> {
-        if self.forced {
+        if self.forced || self.foreign {
             return Ok(());
         }
         let whole: Value = serde_json::from_slice(data)?;
         for place in places {
-            let Some(name) = place.last().filter(|name| *name != NOTE) else { continue };
+            let Some(name) = place.last().filter(|name| *name != NOTE && !self.carried.contains(name)) else {
+                continue;
+            };
             if !find(&whole, place).is_some_and(|value| value.is_null() || self.is_default(name, value)) {
                 return Err(serde_json::Error::custom(format!(
                     "the type has no field {name:?}, at {}; add it, or name it in #[serde(alias)]",
