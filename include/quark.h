@@ -361,6 +361,13 @@ quark_status_t quark_config_set_actor_encoding(quark_config_t *config,
                                                uint32_t schema);
 
 /**
+ * Has an actor type or a task get its values with their shapes, as a typed binding needs them. Such a value is `0xC1 quark`, a JSON
+ * object with facts such as the names of arguments, `0xC1`, and its encoding. Others have no shape.
+ */
+quark_status_t quark_config_set_actor_shapes(quark_config_t *config,
+                                             const char *actor_type);
+
+/**
  * Borrowed bytes. As an argument, they are copied before the function returns. As a result, they are valid
  * for as long as the function's documentation says. `data` may be NULL if `len` is 0.
  */
@@ -382,12 +389,6 @@ typedef struct {
 quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
                                                     const char *actor_type,
                                                     quark_bytes_view_t state);
-
-/**
- * Has an actor type or a task get its values with their shapes, as a typed binding needs them. Such a value is `0xC1 quark`, a JSON
- * object with facts such as the names of arguments, `0xC1`, and its encoding. Others have no shape.
- */
-quark_status_t quark_config_set_actor_shapes(quark_config_t *config, const char *actor_type);
 
 /**
  * Describes a method, for `quark actors` and other tools. `signature` is free text such as `(item, quantity)`.
@@ -1494,15 +1495,16 @@ quark_step_t *quark_step_new_sleep(const char *name, uint64_t time_ms);
 quark_step_t *quark_step_new_sleep_until(const char *name, int64_t due_ms);
 
 /**
- * Describes a wait for the signal with this name; see `quark_jobs_signal`. Its result is the value in JSON. Never NULL.
+ * Describes a wait that takes the oldest signal with this name that no other wait has taken; see `quark_jobs_signal`. Its
+ * result is the value in JSON. Never NULL.
  *
  * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new_signal(const char *name);
 
 /**
- * The same with a check of the value. The wait also returns a value that `fits` rejects. If the job then fails before its
- * next step, its retry checks that signal again, and skips it unless it fits. Never NULL.
+ * The same with a check of the value. A signal that `fits` rejects stays unread, and holds the job until one comes
+ * that fits. Never NULL.
  *
  * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
@@ -1511,12 +1513,11 @@ quark_step_t *quark_step_new_checked_signal(const char *name,
                                             void *user_data);
 
 /**
- * Has a wait for a signal take the oldest one with the name `signal` that no such wait has taken. So a loop gets each in turn.
+ * Has a wait take a signal with the name `signal` in place of its own, as in a loop.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for any other step.
  */
-quark_status_t quark_step_set_signal(quark_step_t *step,
-                                     const char *signal);
+quark_status_t quark_step_set_signal(quark_step_t *step, const char *signal);
 
 /**
  * Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
@@ -1867,7 +1868,8 @@ quark_status_t quark_jobs_start_async(const quark_jobs_t *jobs,
  * Waits until a job has ended, for at most `timeout_ms` (0: without a limit), and returns its reply.
  *
  * Errors: any status code. `QUARK_HANDLER_FAILED` with its refusal, or if it has failed or was cancelled (see
- * `quark_error_job_status`); `QUARK_TIMEOUT`, after which it goes on; `QUARK_INVALID_ARGUMENT` if it is not known.
+ * `quark_error_job_status`); `QUARK_TIMEOUT`, after which it goes on; `QUARK_INVALID_ARGUMENT` if it is not known, or
+ * has not ended while the caller is a task, or a method that a task has called.
  *
  * Free `result` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
@@ -4584,7 +4586,7 @@ double quark_ring_moves_share(const quark_ring_moves_t *moves, size_t index);
  */
 void quark_ring_moves_free(quark_ring_moves_t *moves);
 
-/* ==== Shapes, for typed bindings ================================================================================== */
+/* ==== Shapes, for typed bindings =================================================================================== */
 
 /**
  * Gives the arguments of a call in JSON, with or without a shape, to their parameters. `parameters` is a JSON array of the names,
