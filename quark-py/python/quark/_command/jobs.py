@@ -169,7 +169,7 @@ def _act(options: Options, store: _quark.Store, admin: Admin, words: list[str]) 
     elif options.action == "dismiss":
         _quark.Catalog(store).dismiss(words[0])
     else:
-        _warn_of_unsettled_steps(words[0], cancel(options, store, words[0], options.force))
+        _warn_of_unsettled_steps(words[0], cancel(options, store, admin, words[0], options.force))
     announce(admin._native)
     print(job_filters.DONE[options.action])
     return 0
@@ -185,13 +185,15 @@ def _signal(options: Options, store: _quark.Store, job: str, name: str, value: s
         output.warn(f"the job now waits for {names}, not for {name!r}; the signal is kept for a later wait")
 
 
-def cancel(options: Options, store: _quark.Store, id: str, is_forced: bool) -> list[str]:
-    """Cancels a job, and returns the steps that it has to finish first. Refuses a job that has ended, and an undo
-    unless it `is_forced`.
+def cancel(options: Options, store: _quark.Store, admin: Admin, id: str, is_forced: bool) -> list[str]:
+    """Cancels a job, and returns the steps that it has to finish first. Refuses a job that has ended together with
+    its loop, and an undo unless it `is_forced`.
     """
     job = store.jobs().job(id)
     info = job_info(job.info(None))
     if info.ended is not None:
+        if admin._native.apply("cancel", [(id, None)], force=False, without_signals=False) == [None]:
+            return []
         raise options.refused(f"the job has ended already, as {info.status}")
     story = _quark.Catalog(store).story(id)[1]
     if not is_forced and story["is_undo"]:

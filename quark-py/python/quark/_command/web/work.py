@@ -185,7 +185,7 @@ class Work:
         return self._announce("retried", query["id"])
 
     def _cancel_job(self, query: Query) -> Answer:
-        jobs.cancel(self._options, self._store, query["id"], is_forced=False)
+        jobs.cancel(self._options, self._store, self._admin, query["id"], is_forced=False)
         return self._announce("cancelled", query["id"])
 
     def _dismiss_job(self, query: Query) -> Answer:
