@@ -116,6 +116,7 @@ const ROOMS: &[&[&str]] = &[
     &["persist", "persist/turn_changes", "persist/settings"],
     &["persist/options"],
     &["persist/rows"],
+    &["values/forcing"],
     &["values/letter", "values/limit", "values/sets", "values/collection_rows"],
     &[
         "values/reminder",

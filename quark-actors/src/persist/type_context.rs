@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use quark_core::host::{self, Activity, ActorWork, Spawner};
-use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result, Text, shaped};
+use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result, Text};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -216,7 +216,7 @@ impl TypeContext {
         let method = &*body.method;
         // A host that describes no parameters may read its arguments in any way.
         if self.options.encoding == JSON && !self.operations.parameters_of(method).is_empty() {
-            check_arguments(shaped::data(&body.arguments))?;
+            check_arguments(&body.arguments)?;
         }
         if body.is_task() && !self.is_task() {
             return Err(Error::invalid("name", &**self.name(), "is a type of actors, not a task"));

@@ -175,7 +175,7 @@ pub(crate) fn encode_stored_arguments(names: &[&str], arguments: &impl Serialize
 
 /// Checks that arguments in JSON are given by position or by name.
 pub(crate) fn check_arguments(json: &[u8]) -> Result<()> {
-    if matches!(json.trim_ascii(), [] | [b'[' | b'{', ..] | b"null") {
+    if matches!(quark_core::shaped::data(json).trim_ascii(), [] | [b'[' | b'{', ..] | b"null") {
         return Ok(());
     }
     // The value may be a secret.

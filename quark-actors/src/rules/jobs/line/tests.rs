@@ -201,7 +201,9 @@ fn a_successor_replaces_only_a_successor_for_which_nobody_else_has_asked() {
             let old = stored(&old(State::Queued), 1, |progress, _| progress.predecessor = earlier);
             let letter =
                 |letter: Letter| if is_successor { letter.successor_of(&predecessor()) } else { letter };
-            let new = job(NEW, now(), body(|plain| letter(plain).if_exists(way)));
+            // A successor with `skip` needs a delay.
+            let delayed = |letter: Letter| if way == Skip { letter.delay(MINUTE) } else { letter };
+            let new = job(NEW, now(), body(|plain| delayed(letter(plain)).if_exists(way)));
             let (mut line, runs) = line_after(&old, &new, is_arrival, None);
             let (rows, _) = line.take_rows();
             assert_eq!((runs, marks_successor(&rows, runs)), (wanted, mark), "{case}");
@@ -212,10 +214,10 @@ fn a_successor_replaces_only_a_successor_for_which_nobody_else_has_asked() {
 }
 
 #[test]
-fn only_a_cancellation_by_a_caller_holds_for_a_later_successor() {
+fn only_a_cancellation_holds_for_a_later_successor() {
     let verdicts = [
         (cancellation(BY_CALLER), true),
-        (cancellation("was cancelled with its parent"), false),
+        (cancellation("was cancelled with its parent"), true),
         (timed_out(MINUTE), false),
         (Error::from("OSError"), false),
     ];
