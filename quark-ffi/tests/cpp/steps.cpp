@@ -157,7 +157,12 @@ static void orders_go_on_where_they_were(quark::TestNetwork network, bool restar
 
     finished = 0;
     quark::enqueue(silo, quark::letter<Stock>("tea", &Stock::count));
-    quark::enqueue(silo, quark::letter<Order>("8", restarts ? &Order::retyped : &Order::err));
+    const quark::jobs::Jobs jobs(silo);
+    const std::string job = jobs.start(quark::letter<Order>("8", restarts ? &Order::retyped : &Order::err));
+    if (restarts) {
+        wait_until([&] { return jobs.try_describe(job).value().find("a rollback or a fix") != std::string::npos; });
+        jobs.signal(job, "try again");
+    }
     wait_until([] { return finished == 2; });
     if (!restarts) wait_until([] { return taken(warnings).find("steps.cpp:") != std::string::npos; });
 }
