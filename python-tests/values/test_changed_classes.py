@@ -1,9 +1,11 @@
 """What a reader makes of arguments and states that another version of the program has written."""
 
 import dataclasses
+import enum
 import functools
 import json
 import types
+from collections import namedtuple
 from dataclasses import field, make_dataclass
 from decimal import Decimal
 from typing import Any, Optional, TypedDict
@@ -15,6 +17,8 @@ import pytest
 import quark
 from quark._actors.encoding import State
 from quark._values import shapes
+from quark._values.codecs import CODECS
+from quark._values.converter import Converter, Role
 
 
 def method_of(parameters, decorator=lambda function: function, **names):
@@ -79,6 +83,45 @@ def test_arguments_follow_their_parameters_behind_one_that_a_decorator_supplies(
     )
     values, names = new.arguments(old.payload([1, 2], {}))
     assert new.member.declared(*values, **names) == {"session": "session", "a": 1, "b": 2}
+
+
+def as_argument(old, new, value):
+    return run(method_of("it: T", T=new), method_of("it: T", T=old).payload([value], {}))["it"]
+
+
+def as_result_of_step(old, new, value):
+    writer, reader = (Converter(annotation, CODECS["json"], Role.STEP) for annotation in (old, new))
+    return reader.read(writer.result(value))
+
+
+WAYS = pytest.mark.parametrize("passed", [as_argument, as_result_of_step])
+MISFITS = (ValueError, quark.InvalidArgumentError)
+
+
+@WAYS
+def test_a_value_keeps_its_class_when_its_annotation_is_removed(passed):
+    for annotation, value in [(Decimal, Decimal("9.90")), (Optional[Decimal], None), (list[int], [1])]:
+        assert repr(passed(annotation, Any, value)) == repr(value)
+    with pytest.raises(MISFITS, match="would now be plain values; annotate it again"):
+        passed(list[Decimal], Any, [Decimal("9.90")])
+
+
+@WAYS
+def test_a_value_does_not_fit_a_class_whose_positions_have_changed(passed):
+    old = namedtuple("Transfer", "source target")
+    with pytest.raises(MISFITS, match="Transfer.source has moved"):
+        passed(old, namedtuple("Transfer", "target source"), old("ann", "bob"))
+    old, longer = enum.Enum("Verdict", "APPROVE REJECT"), enum.Enum("Verdict", "APPROVE REJECT DEFER")
+    assert passed(list[old], list[longer], [old.REJECT]) == [longer.REJECT]
+    with pytest.raises(MISFITS, match="Verdict.APPROVE has moved"):
+        passed(old, enum.Enum("Verdict", "DEFER APPROVE REJECT"), old.REJECT)
+
+
+def test_further_keywords_take_a_removed_parameter_but_not_a_renamed_one():
+    payload = method_of("a, dry_run=False, **more").payload([1], {"dry_run": True, "note": 2})
+    assert run(method_of("a, **more"), payload) == {"a": 1, "more": {"dry_run": True, "note": 2}}
+    with pytest.raises(quark.InvalidArgumentError, match="dry_run=True has no parameter"):
+        run(method_of("a, only_count=False, **more"), payload)
 
 
 def dataclass_of(**fields):

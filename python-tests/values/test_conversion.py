@@ -115,6 +115,17 @@ class Size(str, enum.Enum):
     LARGE = "large"
 
 
+class Serialized(dict):
+    def __init__(self, content, serializer):
+        super().__init__(content)
+        self.serializer = serializer
+
+
+class LastOfMany(dict):
+    def items(self):
+        return [(key, values[-1]) for key, values in super().items()]
+
+
 class Name(str):
     pass
 
@@ -477,6 +488,8 @@ def test_the_items_of_a_long_list_share_their_facts():
     [
         (List[str], [Size.LARGE, Name("a")], ["large", "a"]),
         (Size, "large", Size.LARGE),
+        (dict, Serialized({"price": Decimal(1)}, Meter()), {"price": Decimal(1)}),
+        (Any, [Serialized({"a": 1}, Meter())], [{"a": 1}]),
         (int, np.int64(3), 3),
         (float, 3, 3.0),
         (Paid, {"cents": 1}, Paid("", 1)),
@@ -531,6 +544,7 @@ def test_fields_that_equality_overlooks_come_back():
         (List[int], (1, 2), "the tuple would come back as list; annotate it as tuple"),
         (Dict[str, str], {"price": Decimal(1)}, "the Decimal would come back as str, at ['price']; annotate it as Decimal"),
         (Event, {"user": Decimal(1)}, "the Decimal would come back as str, at ['user']"),
+        (Any, LastOfMany(a=[1, 2]), "the LastOfMany would come back with other content; convert it to dict"),
         (dict, defaultdict(lambda: 1), "another default_factory; convert it to dict"),
         (Any, [Meter()], "Meter is not supported, at [0]; use a dataclass"),
         (Metered, changed(Metered(), meter=Meter(4)), "the Meter is not stored, because it is no field, at .meter"),

@@ -3,6 +3,7 @@
 1. An argument whose stored name is still a parameter goes to that.
 2. Another keeps its position if its parameter was only renamed: no parameter was added, removed or moved.
 3. Arguments without a stored name keep their positions, and so do those that ``*args`` takes.
+4. ``**kwargs`` takes the keyword of a parameter that is gone, unless another is new, as after a rename.
 """
 
 from collections.abc import Collection, Sequence
@@ -21,12 +22,20 @@ class Names(NamedTuple):
     #: All but ``*args`` and ``**kwargs``.
     declared: Collection[str]
     takes_more_values: bool
+    takes_more_names: bool
 
     def shape(self, values: int) -> Shape:
         """Returns the facts of a call with this many positional arguments."""
         names = self.by_position[:values]
         more = len(self.declared) - len(names)
-        return {} if not values else {"names": names, "more": more} if more else {"names": names}
+        shape: Shape = {} if not values else {"names": names, "more": more} if more else {"names": names}
+        return {**shape, "others": sorted({*self.declared} - {*names})} if more and self.takes_more_names else shape
+
+    def is_renamed(self, shape: Shape, keyword: str) -> bool:
+        """Returns whether a keyword was a parameter of the writer, and a new one may have taken its place."""
+        others = shape.get("others", ())
+        is_gone = keyword in others and keyword not in self.declared
+        return is_gone and not {*self.declared} <= {*others, *shape.get("names", ())}
 
     def slots(self, shape: Shape, values: int, keywords: Collection[str]) -> list[Optional[Slot]]:
         """Returns where each positional argument goes; None for one that has no parameter."""

@@ -19,8 +19,9 @@ from .._values.codecs import Codec, RawCodec
 from .._values.converter import Converter, Encoded, Role, shape_of
 from .._values.facts import Facts, part
 from .._values.forms import NOTE_BYTES, Form, Place
+from .._values.meanings import check_orders, facts_without_annotation
 from .._values.members import defaults_of
-from .._values.messages import cut, problem, shortened
+from .._values.messages import Unfit, cut, problem, shortened
 from .._values.shapes import CLOSING, Shape
 from .binding import Names, Slot
 from .refusals import ArgumentsError
@@ -107,7 +108,14 @@ class Parameters:
                 self._by_name[name] = parameter
         self._more_values, self._more_names = map(further.get, FURTHER)
         declared = frozenset(one.name for one in self._declared)
-        self._names = Names([one.name for one in self._by_position], declared, self._more_values is not None)
+        self._names = Names(
+            [one.name for one in self._by_position],
+            declared,
+            self._more_values is not None,
+            self._more_names is not None,
+        )
+        self._meanings = {one.name: one.converter.meaning for one in self._declared if one.converter.meaning}
+        self._orders = {cls: names for one in self._declared for cls, names in one.converter.orders.items()}
         self._bound_before = functools.lru_cache(_MAX_SHAPES)(self._bind)
         self._has_secrets = any(one.converter.has_secrets for one in (*self._declared, *further.values()))
 
@@ -210,7 +218,12 @@ class Parameters:
         }
         shape = shape_of({"parts": parts} if parts else None, list(written.values()))
         if self._description:
-            return shapes.head({**(self._names.shape(values) if has_names else {}), **shape, **self._facts})
+            of_annotations = {
+                name: told for name, told in (("meanings", self._meanings), ("orders", self._orders)) if told
+            }
+            return shapes.head(
+                {**({**self._names.shape(values), **of_annotations} if has_names else {}), **shape, **self._facts}
+            )
         # Without the receiver's class, only the fields of classes are known to matter.
         has_records = any(one.classes for one in written.values())
         return shapes.head(shape if has_records else {**shape, "foreign": True}) if shape or has_records else b""
@@ -257,7 +270,7 @@ class Parameters:
         decode, as_tuple, starts = self._codec.decoder(struct), msgspec.structs.astuple, self._codec.list_starts
         allows_none = all(one.default is not EMPTY for one in self._declared)
         has_records, encode = any(one.converter.has_records for one in self._by_position), self._codec.encode
-        #: The shapes of earlier payloads that had no types, and the names of these parameters.
+        #: The shapes of earlier payloads that had no types, and the names and annotations of these parameters.
         usual: set[bytes] = set()
 
         def arguments(payload: bytes) -> Arguments:
@@ -265,7 +278,9 @@ class Parameters:
             if end:
                 head, data = payload[:end], payload[end:]
                 if head not in usual:
-                    if "types" in (shapes.split(head)[0] or {}) or not self.has_names_of(head):
+                    told = shapes.split(head)[0] or {}
+                    is_alike = (told.get("meanings", {}), told.get("orders", {})) == (self._meanings, self._orders)
+                    if "types" in told or not is_alike or not self.has_names_of(head):
                         return self._read_each(payload)
                     if len(usual) < _MAX_SHAPES:
                         usual.add(head)
@@ -378,6 +393,10 @@ class Parameters:
         shape = shapes.split(head)[0]
         told = shape or {}
         given: dict[Slot, Slot] = {}
+        try:
+            check_orders({} if "forced" in told else told.get("orders", {}), self._orders)
+        except Unfit as error:
+            raise ArgumentsError(f"{self._full_name}: {error}") from None
         for index, slot in enumerate(self._names.slots(told, values, keywords)):
             if slot is not None:
                 given[slot] = index
@@ -394,8 +413,10 @@ class Parameters:
         for name in keywords:
             if name in given or (name in self._by_name and name in self._names.by_position[:count]):
                 raise ArgumentsError(f"{self._full_name}: {name} is given twice")
-            if self._called(name) or "forced" not in told:
+            if self._called(name) and not self._names.is_renamed(told, name):
                 given[name] = name
+            elif "forced" not in told:
+                return shape, [_Bound(name, name, None, None)]
         for parameter in self._declared[min(count, len(self._by_position)) :]:
             if self._is_required(parameter) and not (parameter.name in given and parameter.name in self._by_name):
                 raise ArgumentsError(f"{self._full_name}: {parameter.name} {self._missing}")
@@ -403,9 +424,14 @@ class Parameters:
         def bound(slot: Slot) -> _Bound:
             stored_at = given[slot]
             types = part(told.get("types"), *((stored_at, -1) if isinstance(stored_at, str) else (None, stored_at)))
-            if isinstance(slot, str):
-                return _Bound(stored_at, slot, self._called(slot), types)
-            return _Bound(stored_at, None, self._at(slot), types)
+            parameter = self._called(slot) if isinstance(slot, str) else self._at(slot)
+            name = stored_at if isinstance(stored_at, str) else [*told.get("names", []), *[None] * values][stored_at]
+            if parameter and not parameter.converter.is_annotated and "forced" not in told:
+                try:
+                    types = facts_without_annotation(told.get("meanings", {}).get(name, False), types)
+                except Unfit as error:
+                    raise ArgumentsError(f"{self._full_name}: {name}: {error}") from None
+            return _Bound(stored_at, slot if isinstance(slot, str) else None, parameter, types)
 
         return shape, [bound(slot) for slot in (*(slot for slot in given if isinstance(slot, str)), *range(count))]
 

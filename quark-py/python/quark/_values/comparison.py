@@ -3,6 +3,7 @@
 The errors name types, never values, which may be secret.
 """
 
+import contextlib
 import dataclasses
 import datetime
 import enum
@@ -121,8 +122,28 @@ def stands_for(value: Any, plain: Any) -> bool:
     return bool((is_kind or (_is_of_numpy(value) and value.shape == ())) and value == plain)
 
 
+def plain_in_place_of(value: Any) -> Any:
+    """Returns the dict or list that stands for a value of a subclass which cannot be made from its content, as that of a serializer
+    in Django REST framework cannot; None for other values.
+    """
+    if not isinstance(value, (dict, list)) or type(value).__module__ in ("builtins", "collections"):
+        return None
+    plain: Any = dict(value.items()) if isinstance(value, dict) else list(value)
+    with contextlib.suppress(Exception):
+        again = type(value)() if isinstance(value, dict) else type(value)(plain)
+        for key, item in plain.items() if isinstance(value, dict) else ():
+            again[key] = item
+        if again == value:
+            return None
+    if plain != value:
+        raise Unfit(f"the {type(value).__name__} would come back with other content; convert it to {type(plain).__name__} yourself")
+    return plain
+
+
 def _check_types(sent: Any, got: Any) -> None:
     """Compares values of different types."""
+    if (plain := plain_in_place_of(sent)) is not None:
+        return check_same(plain, got)
     if isinstance(sent, dict) and field_names(type(got)) is not None:
         return _check_given(sent, got)
     if stands_for(sent, got) or (isinstance(got, enum.Enum) and stands_for(got, sent)):

@@ -12,6 +12,7 @@ from .codecs import Codec, RawCodec
 from .comparison import check_same, differs
 from .facts import LENIENT, Facts
 from .forms import NOTE_BYTES, Form, Place, Unsupported, Writing, unwrapped
+from .meanings import check_orders, facts_without_annotation, meaning_of, orders_of
 from .members import Objects, Stored, check_known, defaults_of
 from .messages import Unfit, UnfitResult, as_unfit, problem, shortened
 from .records import Record, TypedDict
@@ -85,6 +86,8 @@ class Converter:
         self.simple = form.cls if form.cls in (int, str, bool) else None if self.is_annotated else type(None)
         #: Tests whether msgspec alone encodes a value rightly. May raise.
         self.is_plain: Callable[[Any], bool] = (lambda value: False) if self._needs_care else self._fits
+        #: What the shapes of arguments and steps tell about the annotation.
+        self.meaning, self.orders = not is_raw and meaning_of(form), orders_of([form])
         #: See `Encoded`.
         self.classes = frozenset([form] if self.has_records else [])
 
@@ -130,7 +133,11 @@ class Converter:
         assert shape is not None
         if "unfit" in shape:
             raise Unfit(shape["unfit"])
-        return self.decode(data, shape.get("types"), shape)
+        types = shape.get("types")
+        if self._role is Role.STEP and "forced" not in shape:
+            check_orders(shape.get("orders", {}), self.orders)
+            types = types if self.is_annotated else facts_without_annotation(shape.get("meaning", False), types)
+        return self.decode(data, types, shape)
 
     def read_leniently(self, stored: bytes) -> Any:
         """Like `read`, but a value whose class is unknown stays plain."""
@@ -176,7 +183,7 @@ class Converter:
     def write(self, value: Any, before: Optional[bytes] = None, is_lenient: bool = False) -> bytes:
         """Encodes a value, with its shape. `before` is an earlier result. With `is_lenient`, it need not come back the same."""
         data = self._exact(value, before)
-        if data is not None and (not self.has_records or self._role is Role.RESULT):
+        if data is not None and self._role is not Role.STEP and (not self.has_records or self._role is Role.RESULT):
             return data
         if data is not None and self._role is Role.STATE:
             return BLANK + data
@@ -202,11 +209,14 @@ class Converter:
         raise UnfitResult(text, stored, self.is_annotated)
 
     def _joined(self, encoded: Encoded, is_stored: bool) -> bytes:
-        if not encoded.types and not (encoded.classes and is_stored):
+        has_meaning = self._role is Role.STEP and self.meaning
+        if not encoded.types and not (encoded.classes and is_stored) and not has_meaning:
             return encoded.data
         shape = shape_of(encoded.types, [encoded._replace(classes=frozenset()) if self._role is Role.STATE else encoded])
         if not encoded.classes and not self.is_annotated:
             shape["foreign"] = True
+        if has_meaning:
+            shape.update({"meaning": self.meaning, **({"orders": self.orders} if self.orders else {})})
         return shapes.head(shape) + encoded.data
 
     def encode(self, value: Any, is_lenient: bool = False) -> Encoded:

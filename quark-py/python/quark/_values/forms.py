@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional,
 from .._runtime.properties import cached_property
 from . import classes
 from .codecs import Decode
-from .comparison import stands_for, zone_name
+from .comparison import plain_in_place_of, stands_for, zone_name
 from .facts import LENIENT, TIMES, Facts, Tagged
 from .messages import Unfit, name_of
 
@@ -211,6 +211,9 @@ class Form:
 
     def as_it_is(self, value: Any, writing: Writing) -> Any:
         """Dumps a value according to its own class, which becomes a fact."""
+        if (plain := plain_in_place_of(value)) is not None:
+            writing.is_sure = False
+            return self.dump(plain, writing)
         kind, is_any = type(value), self is self.catalog.anything
         form, was_typed = self.form_of(kind), writing.is_typed
         writing.is_typed &= form is not self.catalog.form(kind)
@@ -278,6 +281,10 @@ class Anything(Form):
 
     def admits(self, cls: type) -> bool:
         return True
+
+    def load(self, data: bytes, facts: Facts = None) -> Any:
+        # The class of an optional annotation is also told for None.
+        return None if facts and data == self.codec.encode(None) else super().load(data, facts)
 
     def put_together(self, data: bytes, facts: Facts) -> Any:
         facts = facts or {}
