@@ -186,7 +186,7 @@ def test_a_worker_follows_the_settings_that_its_module_makes_last(tmp_path, pool
 def test_a_raised_limit_holds_for_each_way_of_starting(store, request, tmp_path, cluster_name):
     url = f"sqlite:{tmp_path}/jobs.db" if store == "sqlite" else request.getfixturevalue(f"{store}_url")
     quark.configure(storage=url, cluster=cluster_name)
-    with pytest.raises(quark.PayloadTooLargeError, match="project_size have 5242909 bytes.* 4194304.*max_payload"):
+    with pytest.raises(quark.PayloadTooLargeError, match="project_size have 5242942 bytes.* 4194304.*max_payload"):
         project_size.start(LARGE)
     quark.configure(max_payload=8 << 20)
     jobs = [project_size.start(LARGE), *quark.start_many([project_size.prepare(LARGE)])]

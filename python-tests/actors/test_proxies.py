@@ -178,7 +178,8 @@ async def test_a_proxy_has_the_methods_of_its_class_and_converts_results():
     silo = Silo(Cart, Echo)
     cart = silo.actor(Cart, "ann", timeout=2.0)
     assert await cart.add("apple", quantity=3) == 3
-    assert silo.calls == [("add", b'{"":["apple"],"quantity":3}', {"timeout": 2.0, "encoding": "json"})]
+    payload = b'\xc1quark{"names":["item"],"more":1}\xc1{"":["apple"],"quantity":3}'
+    assert silo.calls == [("add", payload, {"timeout": 2.0, "encoding": "json"})]
     for name in ("state", "delete", "remove", "_add"):
         with pytest.raises(AttributeError):
             getattr(cart, name)

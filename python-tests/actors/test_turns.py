@@ -24,7 +24,7 @@ async def test_turns_do_not_overlap_and_their_changes_are_stored(has_factory: bo
     cart, mailbox = silo.actor(Cart, "ann"), silo.mailbox("Cart", "ann")
     assert await cart.total() == 0 and mailbox.saved == []
     assert sorted(await asyncio.gather(*(cart.add("apple") for _ in range(10)))) == list(range(1, 11))
-    assert await cart.total() == 10 and mailbox.saved[-1] == b'{"items":{"apple":10}}'
+    assert await cart.total() == 10 and mailbox.saved[-1] == b'\xc1quark{}\xc1{"items":{"apple":10}}'
     assert len(mailbox.saved) == 10, "total() changes nothing"
     assert any("run_on_loop" in name for name in created) == has_factory
 

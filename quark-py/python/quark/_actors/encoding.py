@@ -194,7 +194,8 @@ class Method:
             reason = "an await is missing" if self.is_async else "the method is not a coroutine function; make it an `async def`"
         else:
             try:
-                if type(result) is self._result.simple:
+                # A generator ends with None, whatever its parts are.
+                if type(result) is self._result.simple or (result is None and self.has_parts):
                     return self.codec.encode(result)
                 return self._result.result(result) if self.is_job else self._result.write(result)
             except UnfitResult as error:

@@ -393,6 +393,10 @@ class Parameters:
         shape = shapes.split(head)[0]
         told = shape or {}
         given: dict[Slot, Slot] = {}
+
+        def taker(keyword: str) -> Optional[_Parameter]:
+            return None if self._names.is_renamed(told, keyword) else self._called(keyword)
+
         try:
             check_orders({} if "forced" in told else told.get("orders", {}), self._orders)
         except Unfit as error:
@@ -413,10 +417,8 @@ class Parameters:
         for name in keywords:
             if name in given or (name in self._by_name and name in self._names.by_position[:count]):
                 raise ArgumentsError(f"{self._full_name}: {name} is given twice")
-            if self._called(name) and not self._names.is_renamed(told, name):
+            if "forced" not in told or taker(name):
                 given[name] = name
-            elif "forced" not in told:
-                return shape, [_Bound(name, name, None, None)]
         for parameter in self._declared[min(count, len(self._by_position)) :]:
             if self._is_required(parameter) and not (parameter.name in given and parameter.name in self._by_name):
                 raise ArgumentsError(f"{self._full_name}: {parameter.name} {self._missing}")
@@ -424,7 +426,7 @@ class Parameters:
         def bound(slot: Slot) -> _Bound:
             stored_at = given[slot]
             types = part(told.get("types"), *((stored_at, -1) if isinstance(stored_at, str) else (None, stored_at)))
-            parameter = self._called(slot) if isinstance(slot, str) else self._at(slot)
+            parameter = taker(slot) if isinstance(slot, str) else self._at(slot)
             name = stored_at if isinstance(stored_at, str) else [*told.get("names", []), *[None] * values][stored_at]
             if parameter and not parameter.converter.is_annotated and "forced" not in told:
                 try:
