@@ -208,7 +208,7 @@ async def test_a_held_job_is_a_problem_that_only_a_forced_retry_or_a_fix_ends(qu
         assert await asyncio.to_thread(list, problems) == []
         steps = {step.name: step.status for step in await silo.job(job).steps()}
     assert (steps["month 2"], steps["month 3"], rounds_of("charge")) == ("skipped", "waiting", [0, 1, 2, 3])
-    assert "a job is held" in caplog.text
+    await until("it is logged", lambda: "a job is held" in caplog.text)
 
 
 async def test_the_command_shows_a_held_job_without_denying_its_retry(quark_cluster, tmp_path):

@@ -234,7 +234,8 @@ async def test_a_result_that_no_longer_fits_is_named_and_not_paid_for_again(quar
     await quark_cluster.settle()
     gate("deployed").set()
     await quark_cluster.advance(days=1, minutes=5)
-    assert "the stored result of the step 'ask' is no int" in caplog.text and results == []
+    await until("it is logged", lambda: "the stored result of the step 'ask' is no int" in caplog.text)
+    assert results == []
     gate("deployed").clear()
     await asyncio.to_thread(Admin(quark_cluster.url).jobs(status="problem").retry)
     await quark_cluster.advance(minutes=5)
