@@ -402,7 +402,7 @@ async def test_the_messages_of_a_run_are_stored_in_a_log(world):
                 actor.messages.append(message)
         return len(messages), await actor.messages.read(start, 10) == messages
 
-    assert await world.run(work) == [4, True]
+    assert await world.run(work) == (4, True)
 
 
 async def test_a_model_is_asked_again_after_the_pause_that_it_names(world):
@@ -442,7 +442,7 @@ async def test_a_failed_model_raises_the_librarys_error_so_that_another_takes_ov
         except ModelRateLimitError as caught:
             return caught.status_code, isinstance(caught, ModelHTTPError), caught.step
 
-    assert await world.run(work) == [429, True, "a: model 1"]
+    assert await world.run(work) == (429, True, "a: model 1")
     agent = agent_of(failing([error], []), capabilities=[ModelFallback("other")], models={"other": calling()}, **once)
     assert await world.run(asking(agent)) == "go"
 

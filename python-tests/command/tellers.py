@@ -95,7 +95,7 @@ async def use_wallet(name: str) -> list[Any]:
     seen.append([coin async for coin in wallet.coins()])
     async with wallet.bookings.follow(start=2) as entries:
         seen.append(await entries.__anext__())
-    seen.append(await (await quark.start(wallet.earn, 10)).result())
+    await quark.start(quark.ref(Wallet, name, priority=1).earn, 10)
     seen.append(await quark.ref(Wallet, name, priority=1).earn(10))
     await quark.enqueue(wallet.add, 100)
     return seen
@@ -113,7 +113,7 @@ def use_wallet_blocking(name: str) -> list[Any]:
     seen.append(list(wallet.coins()))
     with wallet.bookings.follow(start=2) as entries:
         seen.append(next(entries))
-    seen.append(quark.start(wallet.earn, 10).result())
+    quark.start(quark.ref(Wallet, name, priority=1).earn, 10)
     seen.append(quark.ref(Wallet, name, priority=1).earn(10))
     quark.enqueue(wallet.add, 100)
     return seen

@@ -75,7 +75,7 @@ def test_steps_move_money_once_and_a_refusal_returns_it(remit, ann):
 
 @pytest.mark.parametrize("use", [tellers.use_wallet, tellers.use_wallet_blocking])
 def test_a_task_calls_streams_follows_starts_and_sends(use, ann):
-    assert run(use, ann) == [1, 2, 3, 3, 3, [0, 1, 2], [2, 1], 13, 23]
+    assert run(use, ann) == [1, 2, 3, 3, 3, [0, 1, 2], (2, 1), 23]
     reaches(ann, 123)
 
 

@@ -263,7 +263,11 @@ class JobHandle(NamesJob, Generic[_Result]):
         the job goes on. Within a task, and in a method that a task has called, it raises
         :class:`InvalidArgumentError` unless the job has ended.
         """
-        if not (is_in_slot := holds_slot()):
+        return self._result(timeout, holds_slot())
+
+    def _result(self, timeout: Optional[Seconds], is_in_slot: bool = False) -> Awaitable[_Result]:
+        """The call of a job uses this directly, because a task may wait for a call."""
+        if not is_in_slot:
             self._check_may_wait()
 
         def ask(bridge: Optional[_quark.Bridge]) -> Any:

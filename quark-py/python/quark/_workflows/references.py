@@ -51,7 +51,7 @@ class _Job(Startable):
     def __call__(self, /, *values: Any, **names: Any) -> Any:
         target = self._target.connected()
         started: Any = start(_Job(target), *values, **names)
-        return self._awaited(started) if is_async(target.caller) else started.result(target.timeout)
+        return self._awaited(started) if is_async(target.caller) else started._result(target.timeout)
 
     async def _awaited(self, started: Awaitable[Any]) -> Any:
-        return await (await started).result(self._target.timeout)
+        return await (await started)._result(self._target.timeout)
