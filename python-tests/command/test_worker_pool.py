@@ -191,4 +191,6 @@ def test_a_task_starts_and_finds_others_while_its_worker_drains():
         Path("gate").touch()
         assert job.result(LIMIT) == ["queued", True]
     with worker():
-        wait_until(lambda: sorted(chores.noted()) == ["at the gate", "one", "other"], "both have run")
+        wait_until(lambda: {"one", "other"} <= set(chores.noted()), "both have run")
+    # The first worker may have closed its lifespan before it was killed.
+    assert sorted(line for line in chores.noted() if not line.startswith("closed")) == ["at the gate", "one", "other"]

@@ -187,7 +187,7 @@ def test_each_way_compares_the_arguments_of_each_other_by_their_values(ways):
         ({"id": "a\n"}, "", 'id="a\\n": must not contain control characters (in a start of one_key)'),
         ({"idempotency_key": ""}, "", 'idempotency_key="": must not be empty (in a start of one_key)'),
         ({"if_exists": "skip"}, "", 'if_exists="skip": needs an id, which says what counts as the same task'),
-        ({}, "x" * (4 << 20), "the arguments of one_key have 4194348 bytes, the limit is 4194304; pass less, or raise"),
+        ({}, "x" * (4 << 20), "the arguments of one_key have 4194372 bytes, the limit is 4194304; pass less, or raise"),
     ],
     ids=["id", "key", "option", "size"],
 )
