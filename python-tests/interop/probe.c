@@ -462,6 +462,10 @@ static void on_request(void *probe, quark_turn_t *turn) {
     const bool is_interleaved = is(method, "beside") || is(method, "parts") || is(method, "work") || is(method, "peek");
     char arguments[TEXT], words[TEXT] = "";
     copy(arguments, quark_turn_arguments(turn));
+    if (is(method, "run") && is(arguments, "[7]")) {
+        quark_turn_reject(turn, "run: script must be a string");
+        return;
+    }
     if (is_interleaved || is(method, "run") || is(method, "read")) {
         sscanf(arguments, "[\"%1023[^\"]", words);
     } else {
