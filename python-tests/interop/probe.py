@@ -499,7 +499,7 @@ def follow_errand(script: str) -> Iterator[Any]:
             if asyncio.iscoroutine(started := quark.start(elsewhere)):
                 yield started
         elif word.startswith("result="):
-            mourn.job(word[7:]).result()
+            quark.find_job(word[7:]).result()
         elif word.startswith("edit="):
             if pathlib.Path(word[5:]).exists():
                 yield quark.step("new", int)

@@ -24,8 +24,8 @@ use super::runs::holders;
 use super::tasks::task_queues::takes_queue_of;
 use super::wakeup::Wakeup;
 use crate::base::clock::{Alarm, Poller};
-use crate::persist::JobPages;
 use crate::persist::type_context::TypeContext;
+use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::{JobId, StoredJob};
 use crate::storage::jobs::{FoundTask, JobClass, JobQuery, JobRow};
 
@@ -45,7 +45,7 @@ struct Types(Mutex<HashMap<Text, Weak<Dispatcher>>>);
 /// Has the silo try the held jobs of this type.
 pub(crate) fn watch(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
     let (context, types) = (dispatcher.context(), host::silo_data::<Types>(caller));
-    if context.operations().jobs.is_empty() || !context.link().is_ok_and(|link| link.has_queues()) {
+    if context.operations().jobs.is_empty() || !context.link().is_ok_and(StoreLink::has_queues) {
         return;
     }
     let (news, clock) = (HoldNews::of(caller), &context.options().clock);

@@ -85,7 +85,7 @@ impl<'a> Unknown<'a> {
                 for (name, value) in stored {
                     match unmatched.remove(name.as_str()) {
                         Some(known) => {
-                            within.extend(Self::find(value, known, depth + 1).map(|inner| (name, inner)))
+                            within.extend(Self::find(value, known, depth + 1).map(|inner| (name, inner)));
                         }
                         None => own.push((name, value)),
                     }
@@ -127,7 +127,7 @@ impl<'a> Unknown<'a> {
     fn forget_readable(&mut self, known: &str, can_read: &dyn Fn(&str) -> bool) {
         let mut places = BTreeSet::new();
         self.each_object(0, &mut |object, depth| {
-            places.extend(object.own.iter().map(|(name, _)| (depth, name.clone())))
+            places.extend(object.own.iter().map(|(name, _)| (depth, name.clone())));
         });
         places.retain(|place| {
             !can_read(&self.add_to(known, 0, &mut |members, depth, name, _| {
