@@ -166,7 +166,7 @@ impl Steps {
     /// Holds the job, because its code does not fit what is stored. Steps that run are stored, and no other begins. The future returns
     /// `CANCELLED` once the run has ended, so that the code which awaits it can do nothing more.
     pub fn hold(&self, reason: String) -> BoxFuture<'static, Error> {
-        self.halt(Halt::UnfitJournal(reason))
+        self.halt(Halt::Journal(reason))
     }
 
     /// The same after a step that has just stored a result which does not fit its type. The job then fails, and sends no undos. Not a
@@ -174,7 +174,7 @@ impl Steps {
     #[doc(hidden)]
     #[must_use]
     pub fn fail_for_result(&self, reason: String) -> BoxFuture<'static, Error> {
-        self.halt(Halt::UnfitResult(reason))
+        self.halt(Halt::Result(reason))
     }
 
     fn halt(&self, halt: Halt) -> BoxFuture<'static, Error> {

@@ -213,12 +213,12 @@ impl Delivery {
             if self.work.body().is_called && !self.work.history().has_steps {
                 event = Event::Rejected(error.clone().with_retry_advice(RetryAdvice::Never));
             } else {
-                self.report(Event::Halted(Halt::UnfitCall(error.message().to_owned())));
+                self.report(Event::Halted(Halt::Call(error.message().to_owned())));
             }
         }
         if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
             if let Some(reason) = self.misfit_of(journal, &event) {
-                self.report(Event::Halted(Halt::UnfitJournal(reason)));
+                self.report(Event::Halted(Halt::Journal(reason)));
             }
             match event {
                 Event::Returned | Event::Suspended { unsure_since: None, .. } => {
@@ -739,7 +739,7 @@ impl Delivery {
 
     /// The same for a run that cannot follow its journal.
     pub(crate) fn hold(&self, reason: String) {
-        self.halt(Halt::UnfitJournal(reason));
+        self.halt(Halt::Journal(reason));
     }
 
     pub(crate) fn halt(&self, halt: Halt) {

@@ -151,17 +151,17 @@ pub(crate) enum Event {
     Abandoned,
 }
 
-/// Why a run cannot go on.
+/// What does not fit, so that a run cannot go on.
 pub(crate) enum Halt {
     /// Its method is missing, or does not take its arguments. Its code has not begun.
-    UnfitCall(String),
+    Call(String),
     /// It cannot follow its journal.
-    UnfitJournal(String),
+    Journal(String),
     /// A step has stored a result that does not fit its type.
-    UnfitResult(String),
+    Result(String),
 }
 
-/// Begins the reason why work with an [unfit call](Halt::UnfitCall) is held.
+/// Begins the reason why work with an [unfit call](Halt::Call) is held.
 pub(crate) const UNFIT_CALL: &str = "its stored call does not fit: ";
 
 /// Returns the error with which a job ends because of a result that comes after its effects.
@@ -552,9 +552,9 @@ impl Run {
 
     fn halted(&mut self, cx: &Context<'_>) -> State {
         let reason = match self.halt.take() {
-            Some(Halt::UnfitResult(reason)) => return self.repeat(unfit_result(reason.into()), true, cx),
-            Some(Halt::UnfitJournal(reason)) => reason,
-            Some(Halt::UnfitCall(reason)) => {
+            Some(Halt::Result(reason)) => return self.repeat(unfit_result(reason.into()), true, cx),
+            Some(Halt::Journal(reason)) => reason,
+            Some(Halt::Call(reason)) => {
                 self.history.began.take_if(|_| self.is_first && !self.history.has_steps);
                 format!("{UNFIT_CALL}{reason}")
             }
