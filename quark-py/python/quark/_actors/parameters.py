@@ -203,7 +203,8 @@ class Parameters:
                     return plain_head(len(values), *[one for one in defaults if data.find(one) >= 0]) + data
             except Exception:
                 pass  # Raised again below, where the argument is known.
-            written = {slot: self._write(slot, value) for slot, value in (*enumerate(values), *names.items())}
+            given: list[tuple[Slot, Any]] = [*enumerate(values), *names.items()]
+            written = {slot: self._write(slot, value) for slot, value in given}
             positions = [msgspec.Raw(written[position].data) for position in range(len(values))]
             content = {name: msgspec.Raw(written[name].data) for name in names}
             data = encode({"": positions, **content} if names and values else content or positions)

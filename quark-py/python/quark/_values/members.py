@@ -56,7 +56,7 @@ class Objects:
             yield from self.within(value.root, stored, facts, steps)
             return
         parts: Iterable[tuple[Any, Any]] = ()
-        if type(stored) is list:
+        if isinstance(stored, list):
             parts = enumerate(self._items(value, stored))
         elif wrapped := _wrapped(value, stored):
             parts = [(wrapped, value)]

@@ -32,10 +32,11 @@ class Field(NamedTuple):
     default: Optional[Callable[[], Any]]
 
 
-class Constant(NamedTuple):
+class Constant:
     """A default that is given as a value."""
 
-    value: Any
+    def __init__(self, value: Any) -> None:
+        self.value = value
 
     def __call__(self) -> Any:
         return self.value
