@@ -194,7 +194,7 @@ def test_a_raised_limit_holds_for_each_way_of_starting(store, request, tmp_path,
     project_size.using(id=1).prepare(LARGE).schedule(every=3600)
     project_size.using(id=1).unschedule()
     for start in (project_size.start, lambda text: quark.start_many([project_size.prepare(text)])):
-        with pytest.raises(quark.PayloadTooLargeError, match="project_size have 10485789 bytes.* 8388608.*max_payload"):
+        with pytest.raises(quark.PayloadTooLargeError, match="project_size have 10485822 bytes.* 8388608.*max_payload"):
             start(2 * LARGE)
 
 
