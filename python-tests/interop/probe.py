@@ -499,7 +499,8 @@ def follow_errand(script: str) -> Iterator[Any]:
             if asyncio.iscoroutine(started := quark.start(elsewhere)):
                 yield started
         elif word.startswith("result="):
-            quark.find_job(word[7:]).result()
+            if asyncio.iscoroutine(result := quark.find_job(word[7:]).result()):
+                yield result
         elif word.startswith("edit="):
             if pathlib.Path(word[5:]).exists():
                 yield quark.step("new", int)
