@@ -466,7 +466,7 @@ async def test_a_start_before_a_wait_is_warned_of_and_as_a_step_it_happens_once(
 async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quark_cluster):
     @quark.task
     def waits() -> int:
-        return double_of.start(1).result()
+        return double_of.using(delay=3600).start(1).result()
 
     class Cart(quark.Actor[None]):
         def add(self) -> None:
