@@ -23,9 +23,11 @@ static void nested(void *user_data, quark_request_t *request) {
         quark_request_reply(request, QUARK_BYTES("stopping"));
         count(&stopped);
     } else if (strcmp(method, "linger") == 0) {
-        quark_bytes_t *reply = NULL;
         count(&lingering);
-        while (quark_silo_call(self, "T", "2", "inner", QUARK_BYTES(""), 20000, &reply, NULL) != QUARK_NOT_RUNNING) {
+        for (quark_status_t status = QUARK_OK; status != QUARK_NOT_RUNNING;) {
+            /* The call that is in flight when the silo is freed fails with another status, and writes no reply. */
+            quark_bytes_t *reply = NULL;
+            status = quark_silo_call(self, "T", "2", "inner", QUARK_BYTES(""), 20000, &reply, NULL);
             quark_bytes_free(reply);
         }
         CHECK(strcmp(quark_silo_id(self), "two") == 0 && quark_silo_stop(self, 0, NULL) == QUARK_OK);
