@@ -232,6 +232,8 @@ listed! {
         InterruptedTask,
         ExpiredTask,
         HeldTask,
+        HeldByDeploy,
+        PassedDeploy,
         /// A child has expired, and its parent has resumed.
         ExpiredChild,
         ScheduledTask,

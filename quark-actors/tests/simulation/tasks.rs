@@ -2,6 +2,7 @@
 //! their callers check the results.
 
 mod attempts;
+mod deploys;
 mod holds;
 mod lines;
 mod loops;
@@ -40,7 +41,7 @@ use crate::invoices::insist;
 use crate::plan::{Feature, Situation, millis, one_in, pick, up_to};
 use crate::run::Run;
 
-pub(crate) const TYPES: [&str; 13] = [
+pub(crate) const TYPES: [&str; 14] = [
     "Errand",
     "Approval",
     "Visit",
@@ -52,6 +53,7 @@ pub(crate) const TYPES: [&str; 13] = [
     "Fragile",
     "Perishable",
     "Picky",
+    "Revised",
     "Transfer",
     "Purse",
 ];
@@ -119,6 +121,7 @@ pub(crate) struct Book {
     with_queues: Mutex<Vec<SiloId>>,
     /// The pieces that the code does not fit, each with the silos of its tries.
     unfit: Mutex<BTreeMap<usize, Vec<SiloId>>>,
+    releases: Mutex<BTreeMap<usize, deploys::Release>>,
 }
 
 /// Notes the end of a run, also if its future is dropped.
@@ -142,6 +145,7 @@ impl Book {
             verdicts: races::Verdicts::default(),
             with_queues: Mutex::default(),
             unfit: Mutex::default(),
+            releases: Mutex::default(),
             succeeded: Mutex::default(),
             pieces,
             slots,
@@ -179,6 +183,7 @@ impl Book {
             attempts::tasks(self, silo).into_iter().chain([
                 options::task(self, silo),
                 holds::task(self, silo),
+                deploys::task(self, silo),
                 transfers::task(),
             ]),
         );
@@ -357,6 +362,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.interrupt("Fragile").boxed(),
         starter.expire().boxed(),
         starter.hold().boxed(),
+        starter.deploy().boxed(),
         starter.pause_job().boxed(),
         starter.signal_in_turn().boxed(),
         starter.relay_signals().boxed(),

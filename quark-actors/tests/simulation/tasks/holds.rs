@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 /// After the faults, every silo has tried a held job by this time, also with its second look.
 const ALL_HAVE_TRIED: Duration = Duration::from_secs(30);
 /// What a held job waits for.
-const HELD: &str = "a rollback or a fix";
+pub(super) const HELD: &str = "a rollback or a fix";
 
 /// Rejects its arguments, or misreads its child, while its piece is unfit.
 async fn run(
