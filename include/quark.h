@@ -480,12 +480,20 @@ quark_status_t quark_config_set_actor_job_timeout_ms(quark_config_t *config,
                                                      uint64_t time_ms);
 
 /**
- * Has a job held before it runs a new step or wait in the past; see `quark_step_set_if_past`. Call it after
+ * Has a job held if a replay leaves its stored steps, which is the default; see `quark_step_set_if_past`. Call it after
  * `quark_config_set_actor_job`.
  */
 quark_status_t quark_config_set_actor_job_strict(quark_config_t *config,
                                                  const char *actor_type,
                                                  const char *method_name);
+
+/**
+ * Lets a replay of a job run new steps wherever it meets them. That is for a job that names its steps by data that change. Call it after
+ * `quark_config_set_actor_job`.
+ */
+quark_status_t quark_config_set_actor_job_lenient(quark_config_t *config,
+                                                  const char *actor_type,
+                                                  const char *method_name);
 
 /**
  * Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
@@ -643,9 +651,14 @@ quark_status_t quark_config_set_task_keep_jobs_ms(quark_config_t *config,
                                                   uint64_t time_ms);
 
 /**
- * Has a job of the task held before it runs a new step or wait in the past; see `quark_step_set_if_past`.
+ * Has a job of the task held if a replay leaves its stored steps, which is the default; see `quark_step_set_if_past`.
  */
 quark_status_t quark_config_set_task_strict(quark_config_t *config, const char *name);
+
+/**
+ * Lets a replay of the task run new steps wherever it meets them. That is for a task that names its steps by data that change.
+ */
+quark_status_t quark_config_set_task_lenient(quark_config_t *config, const char *name);
 
 /**
  * Names the task, in any language, that is started with the arguments `["job id", "error"]` when a job of this one fails, is
@@ -1427,7 +1440,7 @@ quark_status_t quark_client_call_with_key_async(const quark_client_t *client,
 #define QUARK_IF_PAST_SKIP 1
 
 /**
- * It runs, also in a strict job.
+ * It runs.
  */
 #define QUARK_IF_PAST_RUN 2
 
@@ -1544,7 +1557,7 @@ quark_status_t quark_step_set_timeout_ms(quark_step_t *step,
 
 /**
  * Says what a step or a wait does if it is new, and the job has not yet come to the newest one that it has stored: a
- * `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/workflows/changing.md.
+ * `QUARK_IF_PAST_...` constant. Without it, such a step holds its job; see docs/workflows/changing.md.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`.
  */
@@ -1638,7 +1651,7 @@ quark_status_t quark_step_set_undo_options(quark_step_t *step,
  * Errors: `QUARK_HANDLER_FAILED` with the stored refusal, or for a step that was given up (see `quark_error_failed_step`);
  * `quark_turn_pass_on` makes either the end of the outer step or the job. `QUARK_CANCELLED` if this run was suspended or
  * cancelled, and `QUARK_NOT_RUNNING` if its silo has ended: end `turn` in any way. `QUARK_INVALID_ARGUMENT` for an invalid
- * step, a name that is used twice, outside of a job, and within a turn.
+ * step, outside of a job, and within a turn. A name that is used twice holds the job.
  *
  * Free `result` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */

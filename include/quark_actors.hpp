@@ -56,8 +56,10 @@ struct ActorOptions {
     Timeout keep_jobs = std::nullopt;
     /// The names of the jobs that are cancelled after some time; see quark_config_set_actor_job_timeout_ms.
     std::vector<std::pair<std::string, std::chrono::milliseconds>> job_timeouts = {};
-    /// The names of the jobs that are held before they run a new step or wait in the past; see steps::Step::if_past().
+    /// The names of the jobs that are held if a replay leaves their stored steps, even if `lenient_jobs` has them. All others are by default.
     std::vector<std::string> strict_jobs = {};
+    /// The names of the jobs that are not held for that, because they name their steps by data that change.
+    std::vector<std::string> lenient_jobs = {};
 };
 
 namespace detail {
@@ -144,6 +146,7 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     };
     std::apply([&](const auto &...methods) { (describe(methods), ...); }, A::methods());
     for (const auto &[name, timeout] : options.job_timeouts) quark_config_set_actor_job_timeout_ms(to, type, name.c_str(), detail::Journal::ms(timeout));
+    for (const std::string &name : options.lenient_jobs) quark_config_set_actor_job_lenient(to, type, name.c_str());
     for (const std::string &name : options.strict_jobs) quark_config_set_actor_job_strict(to, type, name.c_str());
     if constexpr (detail::ListsCollections<A>::value) A::collections().add_to(to, type);
     return config;

@@ -72,7 +72,7 @@ private:
 enum class IfPast : std::int32_t {
     /// It stores an empty result, for which the job gets `T{}`. In a StepGroup or on another thread, that is an error.
     skip = QUARK_IF_PAST_SKIP,
-    /// It runs, also in a strict job.
+    /// It runs.
     run = QUARK_IF_PAST_RUN,
 };
 
@@ -96,7 +96,7 @@ public:
     }
     template <class Rep, class Period>
     Step timeout(std::chrono::duration<Rep, Period> limit) const { return timeout(detail::saturated(limit)); }
-    /// Without it, a new step in the past holds a strict job, and runs in any other.
+    /// Without it, a new step in the past holds its job.
     Step if_past(IfPast choice) const {
         Step copy = *this;
         return copy.if_past_ = choice, copy;

@@ -33,7 +33,8 @@ struct TaskOptions {
     std::optional<Retry> retry_policy = std::nullopt;
     Timeout timeout = std::nullopt;
     Timeout keep_jobs = std::nullopt;
-    bool strict = false;
+    /// With false, a replay runs new steps wherever it meets them, and its job is not held.
+    bool strict = true;
     /// The name of a task.
     std::string on_failure = {};
     Timeout attempt_timeout = std::nullopt;
@@ -95,7 +96,7 @@ inline void set_task_options(Config &config, const char *name, const TaskOptions
     if (options.timeout) quark_config_set_task_timeout_ms(to, name, given.ms("timeout", options.timeout));
     if (options.keep_jobs) quark_config_set_task_keep_jobs_ms(to, name, given.ms("keep_jobs", options.keep_jobs));
     if (!options.queue.empty()) quark_config_set_task_queue(to, name, given.text("queue", options.queue).c_str());
-    if (options.strict) quark_config_set_task_strict(to, name);
+    if (!options.strict) quark_config_set_task_lenient(to, name);
     if (!options.on_failure.empty()) quark_config_set_task_on_failure(to, name, given.text("on_failure", options.on_failure).c_str());
     if (options.attempt_timeout) quark_config_set_task_attempt_timeout_ms(to, name, given.ms("attempt_timeout", options.attempt_timeout));
     if (options.grace) quark_config_set_task_grace_ms(to, name, options.grace->count() == 0 ? 0 : given.ms("grace", options.grace));

@@ -39,6 +39,10 @@ class Flow(quark.Actor[Facts]):
         beginnings.append(self.silo.silo_id)
         results.append(await type(self).script(self))
 
+    @quark.job(strict=False)
+    async def run_leniently(self) -> None:
+        results.append(await type(self).script(self))
+
     @quark.job
     def run_on_thread(self) -> None:
         beginnings.append(self.silo.silo_id)
@@ -80,6 +84,14 @@ async def work(name: str, result: Any = None) -> Any:
         await until("the gate opens", gate(name).is_set)
     await asyncio.sleep(0)
     return result
+
+
+async def start_leniently(silo: Any, script: Callable[[Flow], Any], actor_id: str = "a") -> Flow:
+    """Starts a script that may leave its stored steps."""
+    Flow.script = script
+    flow = silo.actor(Flow, actor_id)
+    await quark.enqueue(flow.run_leniently)
+    return flow
 
 
 async def start(silo: Any, script: Callable[[Flow], Any], actor_id: str = "a", kind: Any = Flow) -> Flow:

@@ -92,11 +92,11 @@ async def test_branches_that_change_only_for_new_jobs_charge_no_month_again(quar
     async def bill(customer: str, month: int) -> None:
         await quark.step(f"charge {month}", effect, f"{customer} {month}")
 
-    @quark.task(name="subscription", strict=True)
+    @quark.task(name="subscription")
     async def old(customer: str) -> None:
         await new(customer)
 
-    @quark.task(name="subscription", strict=True)
+    @quark.task(name="subscription")
     async def new(customer: str, version: int = 1) -> None:
         for month in range(3):
             billing = bill(customer, month) if version == 1 else quark.step(f"bill {month}", bill, customer, month)

@@ -7,7 +7,7 @@ import pytest
 
 import quark
 from boxes import Closed, fresh, gate, runs, time_for_a_mistake  # noqa: F401
-from flows import DAY, Flow, beginnings, moving_to_b, no_results, results, silo, start, work  # noqa: F401
+from flows import DAY, Flow, beginnings, moving_to_b, no_results, results, silo, start, start_leniently, work  # noqa: F401
 from quark.testing import Cluster
 from support import LIMIT, until
 from time_limits import keep_waiting
@@ -301,7 +301,7 @@ async def test_a_run_that_leaves_out_stored_steps_says_so_once_and_goes_on(quark
         await quark.sleep("second night", DAY)
         await quark.step("ship", work, "ship")
 
-    flows = [await start(silo, script, name) for name in "ab"]
+    flows = [await start_leniently(silo, script, name) for name in "ab"]
     await quark_cluster.advance(hours=1)
     for flow in flows:
         await flow.approve("ann")
@@ -321,7 +321,7 @@ async def test_a_skipped_step_that_a_later_run_comes_to_is_not_run_again(quark_c
         await quark.step("old", work, "old")
         await quark.sleep("night", DAY)
 
-    await start(silo, script)
+    await start_leniently(silo, script)
     await quark_cluster.advance(hours=1)
     gate("deployed").set()
     await quark_cluster.advance(days=1)

@@ -98,7 +98,7 @@ async def test_a_step_before_the_race_that_a_job_waits_in_is_in_the_past(quark_c
                     await quark.step(f"remind {day}", reminded.append, day).if_past("skip")
                 await first_of(quark.sleep(f"day {day}", DAY), quark.until(f"stop {day}", signal="stop"))
 
-        return quark.task(name="raced_subscription", strict=True)(run)
+        return quark.task(name="raced_subscription")(run)
 
     async with quark_cluster.silo("a", tasks=[old := version(reminds=False)]):
         job = await old.astart()
@@ -118,7 +118,7 @@ async def test_a_step_that_a_crash_has_cut_off_beside_a_later_wait_is_not_in_the
     async def listen():
         await quark.until("stop")
 
-    @quark.task(strict=True)
+    @quark.task
     async def listening() -> None:
         stop = asyncio.create_task(listen())
         await quark.step("work", work)

@@ -53,7 +53,7 @@ async def refund_of_held_job(round: int) -> None:
     effects.append(("refund", round))
 
 
-def subscription(edit=None, edited=range(ROUNDS), strict=True):
+def subscription(edit=None, edited=range(ROUNDS), **options):
     """Returns a version of a task. It has the edit in the rounds that are `edited`."""
 
     async def try_card(round: int) -> None:
@@ -98,7 +98,7 @@ def subscription(edit=None, edited=range(ROUNDS), strict=True):
         await run(customer)
 
     function = with_plan if edit == "signature" else run
-    return quark.task(name="held_subscription", strict=strict, retry=HOURLY, keep_jobs=30 * DAY)(function)
+    return quark.task(name="held_subscription", retry=HOURLY, keep_jobs=30 * DAY, **options)(function)
 
 
 async def deploy(cluster, task, days, job=None):
@@ -113,7 +113,7 @@ def rounds_of(name):
     return [round for one, round in effects if one == name]
 
 
-#: What a strict job does that is waiting in round 2: words of its reason if it is held, or None if it goes on.
+#: What a job does that is waiting in round 2: words of its reason if it is held, or None if it goes on.
 EDITS = {
     "add": '"receipt [02]" is new',
     "remove": None,
@@ -123,17 +123,17 @@ EDITS = {
     "signature": "stored call does not fit.*plan",
     "exception": 'stored error of "card [02]"',
     "add a wait": '"pause [02]" is new',
-    "remove the wait": '"card 3" is new.*"month 2"',
+    "remove the wait": '"card 3" is new.*"month [02]"',
     "rename the wait": '"period [02]" is new',
     "kind of wait": None,
     "skip in a branch": '"receipt [02]" has if_past.*beside other branches',
-    "skip the renamed wait": '"card 3" is new.*"month 2".*restore its name',
+    "skip the renamed wait": '"card 3" is new.*"month [02]".*restore the old steps',
 }
 
 
 @pytest.mark.parametrize("edited", [range(ROUNDS), [2]], ids=["in a loop", "once"])
 @pytest.mark.parametrize("edit", EDITS)
-async def test_a_strict_job_repeats_nothing_after_an_edit_and_goes_on_after_the_rollback(quark_cluster, edit, edited):
+async def test_a_job_repeats_nothing_after_an_edit_and_goes_on_after_the_rollback(quark_cluster, edit, edited):
     job, _ = await deploy(quark_cluster, subscription(), 2.5)
     before = list(effects)
     _, info = await deploy(quark_cluster, subscription(edit, edited), 1, job)
@@ -167,12 +167,10 @@ async def test_if_past_says_whether_a_new_step_runs_for_old_rounds(quark_cluster
     assert (info.status, rounds_of("receipt")) == ("done", rounds)
 
 
-@pytest.mark.parametrize(("edited", "warnings"), [(range(ROUNDS), 1), ([1], 0)], ids=["in a loop", "once"])
-async def test_without_either_a_new_step_runs_and_a_second_place_is_warned_of(quark_cluster, caplog, edited, warnings):
+async def test_a_job_that_is_not_strict_runs_a_new_step_for_old_rounds(quark_cluster):
     job, _ = await deploy(quark_cluster, subscription(strict=False), 2.5)
-    await deploy(quark_cluster, subscription("add", edited, strict=False), ROUNDS, job)
-    assert rounds_of("receipt") == list(edited)
-    await until("it is logged", lambda: caplog.text.count("at several places in its past") == warnings)
+    await deploy(quark_cluster, subscription("add", strict=False), ROUNDS, job)
+    assert rounds_of("receipt") == list(range(ROUNDS))
 
 
 async def test_a_step_that_was_added_in_the_past_does_not_make_the_past_the_present(quark_cluster):
@@ -184,7 +182,7 @@ async def test_a_step_that_was_added_in_the_past_does_not_make_the_past_the_pres
                     await quark.step(f"receipt {round}", effect, "receipt", round).if_past("skip")
                 await quark.sleep(f"month {round}", DAY)
 
-        return quark.task(name="held_pauses", strict=True)(run)
+        return quark.task(name="held_pauses")(run)
 
     job, _ = await deploy(quark_cluster, version(False), 2.5)
     _, info = await deploy(quark_cluster, version(True), ROUNDS, job)
@@ -217,7 +215,7 @@ async def test_the_command_shows_a_held_job_without_denying_its_retry(quark_clus
             await quark.step(step, print)
             await quark.sleep("day", DAY)
 
-        return quark.task(name="held_and_shown", strict=True)(run)
+        return quark.task(name="held_and_shown")(run)
 
     old, url = release("charge"), f"sqlite:{tmp_path}/quark.db"
     async with quark_cluster.silo("a", tasks=[old], storage=url, cluster="quark"):
@@ -227,7 +225,7 @@ async def test_the_command_shows_a_held_job_without_denying_its_retry(quark_clus
         await quark_cluster.advance(days=1)
     shown = await asyncio.to_thread(printed, "jobs", "show", job.id, "--storage", url, "--cluster", "quark")
     assert "no retry" not in shown
-    assert "--force would run it again" in shown
+    assert "even if it was only renamed" in shown
 
 
 async def test_a_held_job_can_be_cancelled_and_then_sends_its_undos(quark_cluster):
@@ -294,7 +292,7 @@ async def test_the_retry_of_a_strict_job_runs_its_failed_step_although_others_ha
         if not effects:
             raise ConnectionError("down")
 
-    @quark.task(strict=True)
+    @quark.task
     async def strict_shipping() -> None:
         try:
             await quark.step("ship", ship).retry(quark.Retry(attempts=1))
@@ -312,13 +310,13 @@ async def test_the_retry_of_a_strict_job_runs_its_failed_step_although_others_ha
         assert (await job.status(), effects) == ("done", [("alert", 0), ("bill", 0)])
 
 
-async def test_branches_have_no_past_and_a_strict_job_runs_them_without_a_warning(quark_cluster, caplog):
+async def test_branches_that_share_a_semaphore_are_not_held(quark_cluster):
     async def branch(number, slots):
         async with slots:
             await quark.step(f"work {number}", effect, "work", number)
             await quark.sleep(f"rest {number}", 3600)
 
-    @quark.task(strict=True)
+    @quark.task
     async def strict_fan_out() -> None:
         slots = asyncio.Semaphore(2)
         await asyncio.gather(*(branch(number, slots) for number in range(5)))
@@ -327,7 +325,6 @@ async def test_branches_have_no_past_and_a_strict_job_runs_them_without_a_warnin
         job = await strict_fan_out.astart()
         await quark_cluster.advance(hours=4)
         assert (await job.status(), sorted(rounds_of("work"))) == ("done", [0, 1, 2, 3, 4])
-    assert "strict" not in "".join(caplog.messages)
 
 
 async def test_bad_options_are_named(quark_cluster):
@@ -431,7 +428,7 @@ async def test_a_wait_that_a_rollback_brings_back_after_its_timeout_has_one_resu
             await quark.step("mail", effect, "mail", 0)
             await quark.sleep("month", 10 * DAY)
 
-        return quark.task(name="held_subscription", keep_jobs=30 * DAY)(run)
+        return quark.task(name="held_subscription", strict=False, keep_jobs=30 * DAY)(run)
 
     job, _ = await deploy(quark_cluster, version(waits=True), 0.5)
     async with quark_cluster.silo("a", tasks=[version(waits=False)]) as silo:
@@ -469,7 +466,7 @@ async def test_an_error_that_a_deploy_has_only_left_out_does_not_count_as_caught
     async def try_card() -> None:
         raise Declined()
 
-    @quark.task(keep_jobs=30 * DAY)
+    @quark.task(strict=False, keep_jobs=30 * DAY)
     async def pay(name: str) -> None:
         effects.append(version)
         if version != "moved up":
@@ -498,7 +495,7 @@ async def test_the_step_after_a_race_whose_losers_are_cancelled_has_a_past(quark
                 losers.pop().cancel()
                 await quark.step(f"{charge} {round}", effect, "charge", round)
 
-        return quark.task(name="held_subscription", strict=True, retry=HOURLY, keep_jobs=30 * DAY)(run)
+        return quark.task(name="held_subscription", retry=HOURLY, keep_jobs=30 * DAY)(run)
 
     job, _ = await deploy(quark_cluster, version("charge"), 2.5)
     _, info = await deploy(quark_cluster, version("debit"), 1, job)
@@ -566,7 +563,7 @@ async def test_an_outer_step_of_a_strict_job_that_keeps_failing_uses_up_its_atte
             await quark.step("inner", effect, "inner", 0)
         raise ConnectionError("down")
 
-    @quark.task(strict=True)
+    @quark.task
     async def falls_back() -> None:
         with pytest.raises(quark.StepFailed):
             await quark.step("outer", connect).retry(quark.Retry(attempts=3))

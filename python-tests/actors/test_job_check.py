@@ -50,12 +50,18 @@ async def check(admin=None, **code):
     return report
 
 
+def held_for(report):
+    """Returns for each finding, all of which are holds, the number of its jobs and their new step."""
+    assert {outcome for outcome, _, _ in found(report)} == {"held"}
+    return [(jobs, reason.split('"')[1]) for _, jobs, reason in found(report)]
+
+
 def found(report):
     assert report.unchecked == []
     return [(group.outcome, group.jobs, group.detail) for group in report.findings]
 
 
-def subscription(edit=None, strict=False):
+def subscription(edit=None, strict=True):
     def step(name, month):
         return quark.step(f"{'other' if edit == f'rename {name}' else name} {month}", effect, name)
 
@@ -99,7 +105,7 @@ def subscription(edit=None, strict=False):
     return quark.task(name="subscription", strict=strict)(with_plan if edit == "parameters" else run)
 
 
-#: For each edit of the table in docs/workflows/changing.md: the outcome without and with `strict`,
+#: For each edit: the outcome without and with `strict`,
 #: and a part of its detail.
 EDITS = {
     "add": ("new step", "held", "new 0"),
@@ -108,9 +114,9 @@ EDITS = {
     "run": ("new step", "new step", "new 0"),
     "rename charge": ("new step", "held", "other 0"),
     "rename wait": ("new step", "held", "other 0"),
-    "add in branch": ("new step", "new step", "new 0"),
-    "rename branch": ("new step", "new step", "other 0"),
-    "wrap": ("new step", "new step", "bill 0"),
+    "add in branch": ("new step", "held", "new 0"),
+    "rename branch": ("new step", "held", "other 0"),
+    "wrap": ("new step", "held", "bill 0"),
     "remove newest": ("new step", "held", "card 3"),
     "type": ("held", "held", "charge 0"),
     "parameters": ("held", "held", "plan"),
@@ -160,9 +166,11 @@ async def test_edits_of_a_job_that_waits_in_a_race_are_reported(quark_cluster):
         await renewing.astart()
         await quark_cluster.advance(minutes=150)
     assert await check(tasks=[renewing]) == (1, [], [])
-    steps = {"step": "debit 0", "race": "round 0", "losing wait": "month 2/halt", "losing step": "month 2/other"}
+    steps = {"step": "debit 0", "race": "round 0", "losing step": "month 2/other"}
     for edit in steps:
-        assert found(await check(tasks=[renewing])) == [("new step", 1, steps[edit])]
+        assert held_for(await check(tasks=[renewing])) == [(1, steps[edit])]
+    edit = "losing wait"
+    assert found(await check(tasks=[renewing])) == [("new step", 1, "month 2/halt")]
     edit = "further wait"
     assert await check(tasks=[renewing]) == (1, [], [])
     edit = "winner"
@@ -240,7 +248,7 @@ async def test_a_job_of_a_killed_worker_is_replayed_up_to_its_stored_steps(quark
         quark_cluster.kill("old")
     assert await check(tasks=[killed]) == (3, [], [])
     name = "debit"
-    assert found(await check(tasks=[killed])) == [("new step", 3, "debit")]
+    assert held_for(await check(tasks=[killed])) == [(3, "debit")]
 
 
 async def test_a_job_before_its_next_attempt_is_replayed_up_to_its_stored_steps_and_no_further(quark_cluster):
@@ -272,10 +280,10 @@ async def test_a_job_before_its_next_attempt_is_replayed_up_to_its_stored_steps_
         await quark_cluster.advance(minutes=1)
     assert await check(tasks=[pausing]) == (3, [], [])
     for edit, name in {"last": "other", "right": "other", "inner": "outer/other"}.items():
-        assert found(await check(tasks=[pausing])) == [("new step", 1, name)], edit
+        assert held_for(await check(tasks=[pausing])) == [(1, name)], edit
 
 
-async def test_a_renamed_signal_of_an_open_wait_is_reported_and_logged(quark_cluster, caplog):
+async def test_a_renamed_signal_of_an_open_wait_is_reported(quark_cluster):
     def release(past: str, present: str):
         async def run() -> None:
             await quark.until("offer", signal=past, timeout=1)
@@ -285,30 +293,25 @@ async def test_a_renamed_signal_of_an_open_wait_is_reported_and_logged(quark_clu
 
     old = release("offered", "approved")
     async with quark_cluster.silo("old", tasks=[old]):
-        job = await old.astart()
+        await old.astart()
         await quark_cluster.advance(minutes=1)
     assert found(await check(tasks=[release("other", "approved")])) == []
     new = release("offered", "ok")
-    assert found(await check(tasks=[new])) == [("new step", 1, 'approval, for the signal "ok" in place of "approved"')]
-
-    assert "signal of another name" not in caplog.text
-    async with quark_cluster.silo("new", tasks=[new]) as silo:
-        await silo.job(job.id).signal("ok")
-        await silo.job(job.id).result()
-    await until("the warning", lambda: "signal of another name" in caplog.text)
+    [(outcome, _, reason)] = found(await check(tasks=[new]))
+    assert outcome == "held" and 'signal "approved", and now names "ok"' in reason
 
 
 async def test_a_hold_names_the_stored_step_that_the_code_has_not_come_to(quark_cluster):
-    old = subscription(strict=True)
+    old = subscription()
     async with quark_cluster.silo("old", tasks=[old, checked_errand]):
         await old.astart("ann")
         await quark_cluster.advance(minutes=1)
-    [(_, _, reason)] = found(await check(tasks=[subscription("rename charge", strict=True), checked_errand]))
-    assert '"other 0" is new' in reason and 'has not come to its stored step "charge 0"' in reason
+    [(_, _, reason)] = found(await check(tasks=[subscription("rename charge"), checked_errand]))
+    assert '"other 0" is new' in reason and 'has not reached the stored step "charge 0"' in reason
 
 
 async def test_a_held_job_shows_whether_a_fix_would_release_it(quark_cluster):
-    old, wrong = subscription(strict=True), subscription("add", strict=True)
+    old, wrong = subscription(), subscription("add")
     async with quark_cluster.silo("old", tasks=[old]):
         job = await old.astart("ann")
         await quark_cluster.advance(minutes=1)
@@ -316,7 +319,7 @@ async def test_a_held_job_shows_whether_a_fix_would_release_it(quark_cluster):
         await quark_cluster.advance(days=30)
         assert (await job.info()).waits_for == "a rollback or a fix"
     assert found(await check(tasks=[wrong, checked_errand]))[0][:2] == ("held", 1)
-    assert await check(tasks=[subscription("skip", strict=True), checked_errand]) == (1, [], [])
+    assert await check(tasks=[subscription("skip"), checked_errand]) == (1, [], [])
 
 
 def order(step="charge"):
@@ -370,8 +373,8 @@ async def test_the_job_of_an_actor_reads_the_store_and_changes_nothing(
     admin, before = Admin(url, cluster_name), export()
     # Two errands are queued.
     assert await check(admin, actors=[old], tasks=[checked_errand]) == (3, [], [])
-    [(outcome, _, step)] = found(await check(admin, actors=[order("debit")], tasks=[checked_errand]))
-    assert outcome == "new step" and step.startswith("debit 1") and "tea" in step
+    [(_, step)] = held_for(await check(admin, actors=[order("debit")], tasks=[checked_errand]))
+    assert step.startswith("debit 1") and "tea" in step
     assert export() == before and "Order" in before
 
 
@@ -433,7 +436,8 @@ async def test_a_failed_job_is_named_if_its_retry_would_repeat_a_step_until_it_i
     assert await check(tasks=[shipping]) == (1, [], [])
     name = "debit"
     report = await check(tasks=[shipping])
-    assert (report.findings, [group[2:6] for group in report.unchecked]) == ([], [("failed", 1, jobs[0].id, "debit")])
+    assert (report.findings, [group[2:5] for group in report.unchecked]) == ([], [("failed", 1, jobs[0].id)])
+    assert '"debit" is new' in report.unchecked[0].detail
     await asyncio.to_thread(lambda: Admin().jobs(shipping).dismiss())
     assert await check(tasks=[shipping]) == (0, [], [])
 

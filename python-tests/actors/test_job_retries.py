@@ -201,7 +201,7 @@ async def test_a_call_whose_key_has_ended_is_made_again_by_force(quark_cluster, 
     assert await retried(quark_cluster, storage, job, force=True) == 1
 
 
-async def test_a_job_that_waits_looks_again_after_a_deploy_has_removed_its_wait(quark_cluster, shop, storage):
+async def test_a_forced_retry_lets_a_job_go_on_after_a_deploy_has_removed_its_wait(quark_cluster, shop, storage):
     async def ship(self):
         return await quark.step("ship", work, "ship", "shipped")
 
@@ -214,7 +214,7 @@ async def test_a_job_that_waits_looks_again_after_a_deploy_has_removed_its_wait(
     scripts["a"] = ship
     await quark_cluster.advance(60)
     assert await job.status() == "waiting"
-    assert await retried(quark_cluster, storage, job) == "shipped"
+    assert await retried(quark_cluster, storage, job, force=True) == "shipped"
 
 
 async def test_a_job_that_cannot_be_retried_shows_the_arguments_for_a_new_one(quark_cluster, shop, storage):

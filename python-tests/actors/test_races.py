@@ -51,12 +51,12 @@ def compensated(name):
     return step(name).undo(races_refund.using(id="all"), name)
 
 
-@quark.task(strict=True)
+@quark.task
 async def races_job():
     return await scripts[-1]()
 
 
-@quark.task(strict=True)
+@quark.task
 def races_on_thread():
     return scripts[-1]()
 
@@ -333,9 +333,7 @@ async def test_a_race_is_one_sequential_step_of_a_strict_job(cluster, edit):
 
 
 @pytest.mark.parametrize("is_strict", [True, False])
-async def test_a_renamed_branch_of_an_undecided_race_holds_a_strict_job_and_warns_in_any_other(
-    quark_cluster, caplog, is_strict
-):
+async def test_a_renamed_branch_of_an_undecided_race_holds_only_a_strict_job(quark_cluster, is_strict):
     async def by_card():
         await step("charge")
         await quark.until("confirmed")
@@ -355,8 +353,6 @@ async def test_a_renamed_branch_of_an_undecided_race_holds_a_strict_job_and_warn
             assert 'may repeat "payment/card/charge"' in (await job.info()).error
             name = "card"
             await asyncio.to_thread(job._find().retry, None, False)
-        else:
-            await until("the warning", lambda: 'may repeat "payment/card/charge"' in caplog.text)
         await job.result(LIMIT)
     assert runs == ["charge"] * (1 if is_strict else 2)
 
@@ -505,7 +501,6 @@ async def test_conditions_and_turns_race_and_a_true_condition_lets_no_step_begin
 async def test_branches_that_cannot_race_fail_the_job_at_once(cluster):
     for branches, text in [
         (lambda: [], "needs at least one branch"),
-        (lambda: [step("a"), quark.until("a")], "two branches named 'a'"),
         (lambda: [step("a"), work("b")], r"plain coroutine.*quark.step\('work', work, …\)"),
         (lambda: [[step("a")]], "is no branch"),
         (lambda: [step("a").if_past("skip")], "give that to the race"),

@@ -67,7 +67,7 @@ async def test_a_deadline_waits_for_slow_code_between_the_steps_of_a_replay(quar
 async def test_new_steps_do_not_keep_a_deadline_waiting_for_one_that_was_removed(quark_cluster, caplog):
     runs = []
 
-    @quark.task(keep_jobs=30 * DAY)
+    @quark.task(strict=False, keep_jobs=30 * DAY)
     async def polls() -> None:
         runs.append(None)
         deadline = asyncio.create_task(quark.sleep("deadline", DAY))

@@ -17,7 +17,7 @@ from quark.admin import Admin
 from boxes import Closed, gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from command_for_tests import CLUSTER, printed, run
-from flows import DAY, Flow, Receipt, beginnings, moving_to_b, stored_work, results, start, work
+from flows import DAY, Flow, Receipt, beginnings, moving_to_b, stored_work, results, start, start_leniently, work
 from flows import no_results, silo  # noqa: F401
 from quark import blocking
 from quark.testing import Cluster
@@ -321,11 +321,6 @@ def test_a_blocking_silo_has_steps_too():
 # ---- Bad input -----------------------------------------------------------------------------------------------------
 
 
-async def twice(self):
-    for _ in range(2):
-        await quark.step("ask", work, "ask")
-
-
 async def within_a_turn(self):
     async with self.turn():
         await quark.step("ask", work, "ask")
@@ -367,7 +362,6 @@ async def without_a_name(self):
 @pytest.mark.parametrize(
     ("script", "problem", "ran"),
     [
-        (twice, 'name="ask": is used twice in this run', ["ask"]),
         (within_a_turn, "quark.step works only in a job, not within a turn", []),
         (forgotten, "the step 'cooling off' was never awaited", []),
         (forgotten_at_the_end, "the step 'mail' was never awaited", []),
@@ -461,8 +455,8 @@ async def guarded_by_the_state(self):
 )
 async def test_a_cluster_that_restarts_jobs_notices_when_a_run_takes_another_way(script, problem):
     async with Cluster(restart_jobs=True) as cluster, cluster.silo("a", actors=[Flow]) as silo:
-        await start(silo, script)
-        with pytest.raises(quark.HandlerFailedError, match=f"the job run of Flow/a has .*{problem}"):
+        await start_leniently(silo, script)
+        with pytest.raises(quark.HandlerFailedError, match=f"the job run_leniently of Flow/a has .*{problem}"):
             await cluster.settle()
 
 

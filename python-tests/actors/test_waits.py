@@ -22,7 +22,7 @@ async def test_a_job_of_a_month_goes_through_a_deploy_that_adds_and_reorders_ste
 
     async def script(self):
         names = ["b", "new", "a"] if self.silo.silo_id == "deployed" else ["a", "b", "removed"]
-        days = {name: await quark.step(name, work, name, await day()) for name in names}
+        days = {name: await quark.step(name, work, name, await day()).if_past("run") for name in names}
         for number in range(30):
             await quark.sleep(f"night {number}", timedelta(days=1))
             days[number] = await quark.step(f"day {number}", day)

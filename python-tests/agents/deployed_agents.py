@@ -57,6 +57,14 @@ def told(messages):
     return [str(part.content) for one in messages for part in one.parts if part.part_kind == "tool-return"]
 
 
+async def is_held(job, reason):
+    async with asyncio.timeout(LIMIT):
+        while (info := await job.info()).waits_for != "a rollback or a fix":
+            assert not info.ended, info
+            await asyncio.sleep(0.01)
+    assert reason in info.error
+
+
 class Shop:
     """A cluster, and the releases of a program whose model calls `small` and `large` to refund."""
 
@@ -146,7 +154,8 @@ class Shop:
         async def rests():
             await self.cluster.settle()
             waits = [step.name for step in await self.job.steps() if step.status == "waiting"]
-            return set(waits) - {after, "reminded"} or await self.job.status() in ("done", "failed")
+            is_held = (await self.job.info()).waits_for == "a rollback or a fix"
+            return is_held or set(waits) - {after, "reminded"} or await self.job.status() in ("done", "failed")
 
         async with asyncio.timeout(LIMIT):
             while not await rests():
@@ -155,6 +164,10 @@ class Shop:
     async def finish(self):
         await self.desk.decide("end", "yes")
         return await self.job.result(timeout=60)
+
+    async def is_held(self, reason):
+        await self.desk.decide("end", "yes")
+        await is_held(self.job, reason)
 
     async def names(self):
         return [step.name for step in await self.job.steps()]

@@ -66,8 +66,7 @@ async def test_a_handler_that_leaves_out_its_wait_fails_the_job_until_it_is_take
     begin.undo()
     await shop.deploy(shop.agent("handler", ["large"]))
     await shop.decide("large", "yes")
-    with pytest.raises(quark.JobFailed, match="would approve the call 'small' without coming to 'ask small'"):
-        await shop.finish()
+    await shop.is_held("would approve the call 'small' without coming to 'ask small'")
     await shop.deploy(shop.agent("handler", BOTH))
     await asyncio.to_thread(shop.job._find().retry, None, False)  # As `quark jobs retry` does.
     assert (await shop.finish(), shop.paid) == (f"{DENIED}|paid", ["large"])
@@ -166,8 +165,7 @@ async def test_a_handler_that_drops_the_second_of_two_approvers_fails_the_job(sh
     await shop.rest(after="clerk small")
     await shop.deploy(needing("clerk"))
     await shop.desk.decide("manager", "yes")
-    with pytest.raises(quark.JobFailed, match="without coming to 'manager small'"):
-        await shop.finish()
+    await shop.is_held("without coming to 'manager small'")
     assert shop.paid == []
 
 
@@ -204,8 +202,7 @@ async def test_a_hook_that_leaves_out_its_wait_fails_the_job(shop):
     await shop.deploy(shop.agent("toolset", [], hooks={"before_tool_execute": hook}))
     await shop.deploy(shop.agent("toolset", []))
     await shop.decide("small", "no")
-    with pytest.raises(quark.JobFailed, match="would run the tool 'small' without coming to 'ask small'"):
-        await shop.finish()
+    await shop.is_held("would run the tool 'small' without coming to 'ask small'")
     assert shop.paid == []
 
 

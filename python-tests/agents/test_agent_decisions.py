@@ -80,12 +80,11 @@ async def test_a_call_that_has_run_keeps_its_edited_result_if_a_hook_now_refuses
     assert (await shop.finish(), shop.paid) == ("PAID|PAID", BOTH)
 
 
-async def test_a_hook_that_refuses_a_waiting_tool_fails_the_job(shop):
+async def test_a_hook_that_refuses_a_waiting_tool_holds_the_job(shop):
     await shop.deploy(shop.agent("toolset", [], waits=True))
     hooks = {"before_tool_execute": refusing(ModelRetry("no"))}
     await shop.deploy(shop.agent("toolset", [], waits=True, hooks=hooks))
-    with pytest.raises(quark.JobFailed, match="'a: tool small 1 small' has begun, but a hook or a toolset now stops"):
-        await shop.finish()
+    await shop.is_held("'a: tool small 1 small' has begun, but a hook or a toolset now stops")
 
 
 def in_two_runs(agent):
@@ -125,8 +124,7 @@ async def test_a_run_that_its_limit_has_ended_does_not_go_on_after_a_deploy_that
 
     await shop.deploy(limited(request_limit=1))
     await shop.deploy(limited())
-    with pytest.raises(quark.JobFailed, match="would ask the model again without coming to 'end'"):
-        await shop.finish()
+    await shop.is_held("would ask the model again without coming to 'end'")
     assert (shop.paid, shop.requests) == (["small"], 1)
 
 
@@ -233,11 +231,10 @@ async def test_a_run_that_its_validator_has_ended_does_so_again(shop, begin):
     assert (await shop.finish(), shop.requests) == ("given up", 1)
 
 
-async def test_a_validator_that_rejects_an_output_which_the_job_has_used_fails_it(shop):
+async def test_a_validator_that_rejects_an_output_which_the_job_has_used_holds_it(shop):
     await shop.deploy(validating(shop, None))
     await shop.deploy(validating(shop, "answer 1"))
-    with pytest.raises(quark.JobFailed, match="would reject an output without coming to 'end'"):
-        await shop.finish()
+    await shop.is_held("would reject an output without coming to 'end'")
     assert shop.requests == 1
 
 

@@ -360,7 +360,6 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
     if (problem == NULL) text[0] == '\0' ? sprintf(outcomes, "none ") : sprintf(outcomes, "%ld ", atol(text + (text[0] == '[')));
     else if (quark_error_failed_step(problem)) sprintf(outcomes, "StepFailed(%s,%s) ", quark_error_failed_step(problem), quark_error_exception_text(problem));
     else if (declined != NULL) sprintf(outcomes, "Declined(%ld) ", atol(declined + strlen("\"count\":")));
-    else if (strstr(quark_error_message(problem), "used twice") != NULL) sprintf(outcomes, "twice ");
     else *error = problem, problem = NULL;
     quark_bytes_free(result), quark_error_free(problem);
 }
@@ -618,7 +617,6 @@ static void add_tasks(quark_config_t *config, size_t max_tasks) {
     quark_config_set_max_tasks(config, max_tasks);
     quark_config_set_task(config, "errand", errand, NULL, NULL);
     quark_config_set_task_retry_policy(config, "errand", 2, 0, 10, 10);
-    quark_config_set_task_strict(config, "errand");
     quark_config_set_task_on_failure(config, "errand", "mourn");
     quark_config_set_task(config, "swap", swap, strdup("notes"), free);
     quark_config_set_task(config, "relay", relay, NULL, NULL);
@@ -661,7 +659,6 @@ static quark_silo_t *start(const char *id, const char *membership, const char *s
     quark_config_set_actor_log(config, "Probe", "notes");
     quark_config_set_actor_map(config, "Probe", "marks");
     quark_config_set_actor_job(config, "Probe", "work", "(script)");
-    quark_config_set_actor_job_strict(config, "Probe", "work");
     quark_config_set_actor_supervisor(config, "Probe", "Probe", "boss");
     quark_config_set_actor_turn_timeout_ms(config, "Probe", timeout);
     quark_config_set_actor_silence_timeout_ms(config, "Probe", timeout);

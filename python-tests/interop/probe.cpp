@@ -199,7 +199,7 @@ private:
     } catch (const quark::Error &error) {
         if (const auto failed = quark::steps::StepFailed::of(error)) return "StepFailed(" + failed->step + ',' + failed->exception_text + ')';
         if (const auto declined = quark::refusal_of<Declined>(error)) return "Declined(" + std::to_string(declined->count) + ')';
-        return error.message().find("used twice") != std::string::npos ? "twice" : throw error;
+        throw;
     }
 
     static void spawn(const quark::Beside<Probe> &probe, const std::string &script) {
@@ -301,7 +301,7 @@ static std::uint32_t errand(quark::TaskContext job, const std::string &script) {
 static void add_tasks(quark::Config &config) {
     using namespace quark::steps;
     quark::TaskOptions of_errand, of_hurried, limits;
-    of_errand.retry_policy = quark::Retry().attempts(2).pauses(10ms, 10ms), of_errand.strict = true, of_errand.on_failure = "mourn";
+    of_errand.retry_policy = quark::Retry().attempts(2).pauses(10ms, 10ms), of_errand.on_failure = "mourn";
     quark::add_task(config, "errand", errand, of_errand);
     quark::add_task(config, "swap", [](const quark::TaskContext &job, std::string runs, quark::Blob data) {
         step(job, Step("note").limit(Limit("notes").at_once(1)), [&] { std::ofstream(runs, std::ios::app) << 1; });
@@ -342,7 +342,6 @@ int main(int argc, char **argv) {
         if (on_failure != "resume") options.on_failure = on_failure == "stop" ? quark::OnFailure::stop : quark::OnFailure::restart;
         options.turn_timeout = options.silence_timeout = timeout * 1ms;
         if (save_every > 0) options.save_every = save_every * 1ms;
-        options.strict_jobs = {"work"};
         options.supervisor_type = "Probe", options.supervisor_id = "boss";
         quark::Config config(id);
         if (max_tasks > 0) add_tasks(config.max_tasks(max_tasks));

@@ -197,7 +197,7 @@ class Outcomes(List[str]):
         except Declined as declined:
             self.append(f"Declined({declined.count})")
         except quark.InvalidArgumentError as error:
-            self.append("twice" if "used twice" in error.message else error.message)
+            self.append(error.message)
 
 
 @quark.task
@@ -285,7 +285,7 @@ class Async(Base):
     async def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
-    @quark.job(strict=True)
+    @quark.job
     async def work(self, script: str) -> float:
         await self._follow(iter(script.split()))
         return 1 if "@" in script else math.nan
@@ -389,7 +389,7 @@ class Def(Base):
     def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
-    @quark.job(strict=True)
+    @quark.job
     def work(self, script: str) -> float:
         self._follow(iter(script.split()))
         return 1 if "@" in script else math.nan
@@ -558,7 +558,7 @@ def tasks(kind: str) -> List[Any]:
     def hurried() -> None:
         quark.sleep("nap", 3600).blocking()
 
-    options = {"retry": quark.Retry(attempts=2, pauses=(0.01, 0.01)), "strict": True, "on_failure": mourn}
+    options = {"retry": quark.Retry(attempts=2, pauses=(0.01, 0.01)), "on_failure": mourn}
     limits = {"retry": options["retry"], "attempt_timeout": 1, "grace": 0.1}
     return [
         quark.task(name="limited", **limits)(errand if kind == "async" else def_errand),

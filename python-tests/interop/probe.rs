@@ -156,7 +156,7 @@ impl Probe {
         tally.count += 1;
     }
 
-    #[job(strict)]
+    #[job]
     async fn work(&self, tally: Beside<Tally>, script: String) -> Result<f64> {
         follow(&tally, &script).await.map(|()| if script.contains('@') { 1.0 } else { f64::NAN })
     }
@@ -329,7 +329,6 @@ fn outcome_of(step: Result<Option<i64>>) -> Result<String> {
     match (StepFailed::of(&error), Declined::of(&error)) {
         (Some(failed), _) => Ok(format!("StepFailed({},{})", failed.step, failed.exception_text)),
         (_, Some(declined)) => Ok(format!("Declined({})", declined.count)),
-        _ if error.message().contains("used twice") => Ok("twice".to_owned()),
         _ => Err(error),
     }
 }
@@ -555,7 +554,6 @@ fn tasks() -> [Task; 6] {
         limited("fragile").if_interrupted(IfInterrupted::Fail),
         Task::new("errand", errand)
             .retry_policy(Retry::new().attempts(2).pauses(pause, pause))
-            .strict()
             .on_failure("mourn"),
         Task::new("swap", swap),
         Task::new("relay", relay).retry_policy(Retry::new().attempts(1)),

@@ -72,9 +72,10 @@ async def a_step_is_repeated_by_its_own_policy_and_its_failure_or_refusal_is_sto
 
 
 @scenario()
-async def the_name_of_a_step_is_used_once(stage):
-    await stage.run(f"job:ann @turn=a=add @turn=a=add @sleep=a=0 @step=b=@turn=a=add {stage.outcomes}")
-    await stage.outcomes.are("1 twice twice 1")
+async def a_name_that_is_used_twice_holds_the_job(stage):
+    work = stage.client.actor("Probe", "ann", timeout=LIMIT).work
+    info = await held(await quark.start(work, "@turn=a=add @step=b=@turn=a=add @turn=a=add"))
+    assert 'the name "a" is used twice' in info.error and info.attempts == 0
     assert stage.stored()["count"] == 2
 
 
@@ -109,7 +110,7 @@ async def a_stored_step_that_a_later_run_leaves_out_is_skipped_and_named(stage):
         job = await quark.start(work, f"@turn=kept=add first @turn=optional=add {stage.gate}")
         await stage.gate.reached()
     await stage.start("b")
-    await held(job)  # It is strict, and would end in its past.
+    await held(job)  # It would end in its past.
     await asyncio.to_thread(job._find().retry, None, True)
     await job.result(LIMIT)
     assert [(step.name, step.status) for step in await job.steps()] == [("kept", "done"), ("optional", "skipped")]
@@ -210,8 +211,8 @@ async def is_held_until_the_rollback(stage, edited, reason, outcomes):
 
 
 @scenario(attempts=1)
-async def a_strict_job_is_held_at_a_new_step_in_the_past_until_the_rollback(stage):
-    await is_held_until_the_rollback(stage, "@new=mail", '"mail" is new, but the job has gone on to "pay"', "none 1")
+async def a_job_is_held_at_a_new_step_in_the_past_until_the_rollback(stage):
+    await is_held_until_the_rollback(stage, "@new=mail", '"mail" is new, but the replay has not reached the stored step', "none 1")
 
 
 @scenario(attempts=1)

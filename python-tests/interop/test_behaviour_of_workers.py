@@ -264,7 +264,7 @@ async def a_task_that_must_not_run_twice_fails_when_it_is_cut_off_until_somebody
 
 
 @scenario(max_tasks=1)
-async def a_strict_task_is_held_at_a_new_step_in_its_past(stage):
+async def a_task_is_held_at_a_new_step_in_its_past(stage):
     job = await start(stage, errand, f"edit={stage.gate} fail")
     await has_logged(stage, "is held", job.id)
     assert [step.name for step in await job.steps()] == ["old"]

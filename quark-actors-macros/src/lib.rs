@@ -21,8 +21,8 @@ use syn::{
 /// - `async fn add(&self, basket: &mut Turn<Basket>, item: String) -> Result<u32>` is a turn.
 /// - `#[interleaved] async fn total(&self, basket: Beside<Basket>) -> u32` runs concurrently with turns.
 /// - `#[job] async fn ship(&self, basket: Beside<Basket>)` is a job: it runs like an interleaved method, but is started by a
-///   message, and goes on after a crash. `#[job(timeout = …)]` cancels it after that time, and `#[job(strict)]` holds it
-///   before it runs a new step in the past.
+///   message, and goes on after a crash. `#[job(timeout = …)]` cancels it after that time, and `#[job(strict = false)]`
+///   lets it run new steps in the past, for which it is otherwise held.
 /// - `async fn on_job_end(&self, basket: &mut Turn<Basket>, status: String)` is sent the status with which each job ends.
 /// - `on_activate` and `on_deactivate` run on activation and deactivation.
 /// - `fn upgrade(&self, schema: u32, state: Old) -> Option<Basket>` converts states stored with a different schema. `Old`
@@ -289,13 +289,13 @@ fn takes_turn(function: &ImplItemFn) -> bool {
 fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
     let before = function.attrs.len();
     let (job, mut timeout) = (function.attrs.iter().find(|attribute| attribute.path().is_ident("job")), None);
-    let mut is_strict = false;
+    let mut is_strict = true;
     if let Some(job) = job.filter(|job| matches!(job.meta, syn::Meta::List(_))) {
         job.parse_nested_meta(|meta| {
             if meta.path.is_ident("timeout") {
                 timeout = Some(meta.value()?.parse()?);
             } else if meta.path.is_ident("strict") {
-                is_strict = true;
+                is_strict = !meta.input.peek(syn::Token![=]) || meta.value()?.parse::<syn::LitBool>()?.value;
             } else {
                 return Err(meta.error("a job takes only `timeout = …` and `strict`"));
             }

@@ -10,8 +10,8 @@ use crate::{Method, name_of};
 pub(crate) fn options(settings: &[(Ident, Expr)], methods: &[&Method]) -> TokenStream {
     let settings = settings.iter().map(|(name, value)| quote!(options.#name = #value;));
     let jobs = methods.iter().filter(|method| method.is_job).map(|method| name_of(&method.signature.ident));
-    let strict =
-        methods.iter().filter(|method| method.is_strict).map(|method| name_of(&method.signature.ident));
+    let lenient =
+        methods.iter().filter(|method| !method.is_strict).map(|method| name_of(&method.signature.ident));
     let timeouts = methods.iter().filter_map(|method| {
         let (name, timeout) = (name_of(&method.signature.ident), method.timeout.as_ref()?);
         Some(quote!(options.job_timeouts.insert(#name.into(), #timeout);))
@@ -38,7 +38,7 @@ pub(crate) fn options(settings: &[(Ident, Expr)], methods: &[&Method]) -> TokenS
         fn operation_options() -> ::quark_actors::messages::OperationOptions {
             let mut options = <::quark_actors::messages::OperationOptions as ::std::default::Default>::default();
             options.jobs = ::std::vec![#(#jobs.into()),*];
-            options.strict_jobs = ::std::vec![#(#strict.into()),*];
+            options.lenient_jobs = ::std::vec![#(#lenient.into()),*];
             options.parameters = ::std::vec![#(#parameters),*];
             options.find_sets = ::std::option::Option::Some(|method, position, _json| match (method, position) {
                 #(#sets)*

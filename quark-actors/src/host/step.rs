@@ -93,6 +93,8 @@ struct Shared {
     lateness: Mutex<Lateness>,
     overtime: Mutex<Overtime>,
     in_race: Option<InRace>,
+    /// An earlier step has its name, and all that is stored under that. This one only waits for the end of the run.
+    is_duplicate: bool,
     is_in_branch: AtomicBool,
     /// This run has stored that the step begins with an undo, and its function has not begun since.
     is_only_promised: AtomicBool,
@@ -126,12 +128,16 @@ impl Step {
     /// Begins a step or a wait. Nothing is read or stored before its first [`next`](Self::next).
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for a name that is taken or cannot be used, within a turn, and after the job's last turn; `REENTRANT` for a child that would wait for this job; `CANCELLED`
+    /// `INVALID_ARGUMENT` for a name that cannot be used, within a turn, and after the job's last turn; `REENTRANT` for a child that would wait for this job; `CANCELLED`
     /// once the run was cancelled or suspended.
     pub fn begin(steps: &Steps, mut plan: StepPlan) -> Result<Self> {
         let ((number, path, child), (undo, round, lateness, overtime, is_over)) =
             (steps.enter(&mut plan)?, Default::default());
-        let in_race = race::join(steps.journal(), number, &path, &plan)?;
+        let is_duplicate = steps.journal().is_duplicate(number);
+        let in_race = if is_duplicate { None } else { race::join(steps.journal(), number, &path, &plan)? };
+        if is_duplicate {
+            past::hold_for_duplicate(steps, &path);
+        }
         let (steps, began) = (steps.clone(), Instant::now());
         Ok(Self(Arc::new(Shared {
             steps,
@@ -144,6 +150,7 @@ impl Step {
             lateness,
             overtime,
             in_race,
+            is_duplicate,
             is_in_branch: AtomicBool::new(false),
             is_only_promised: AtomicBool::new(false),
             call_key: OnceLock::new(),
@@ -318,6 +325,12 @@ impl Step {
         !journal.has_ended(&this.path) && journal.may_be_past(this.number, &this.path)
     }
 
+    /// Returns true if other branches may have stored steps that they have yet to begin. A host that can drop a branch unseen lets
+    /// them begin first, so that their loss is a cancellation.
+    pub(crate) fn has_due_branches(&self) -> bool {
+        self.0.journal().has_due_branches(self.0.number)
+    }
+
     /// Sets the message that undoes the attempt which has just succeeded. In a turn, it precedes the step's result.
     ///
     /// # Errors
@@ -440,7 +453,7 @@ impl Shared {
     }
 
     fn note_cancellation(&self) {
-        let is_open = !*self.is_over.borrow();
+        let is_open = !*self.is_over.borrow() && !self.is_duplicate;
         if is_open && !self.may_have_won() {
             self.give_signal_back();
         }
@@ -458,12 +471,17 @@ impl Shared {
         self.job().code().end_step(&self.key());
         if !self.is_over.send_replace(true) {
             self.take_back_promise();
-            self.free_place();
+            if !self.is_duplicate {
+                self.free_place();
+            }
             self.journal().end(self.number);
         }
     }
 
     async fn next(&self, report: Report) -> Result<Next> {
+        if self.is_duplicate {
+            self.halt().await?;
+        }
         self.steps.store().open().await?;
         self.journal().decided(&self.path).await;
         let round = match &mut *self.round.lock().expect("no panic while locked") {
@@ -474,8 +492,10 @@ impl Shared {
             return self.outcome_after_last_turn(report).map(Next::Done);
         }
         let follow = async {
+            if let Some(reason) = self.renamed_signal().filter(|_| matches!(round, Round::New)) {
+                Box::pin(self.hold(reason)).await?;
+            }
             if let (Round::New, Some(dry_run)) = (&round, self.clock().dry_run()) {
-                Box::pin(self.stop_dry_run_if_signal_is_renamed(dry_run)).await?;
                 Box::pin(self.stop_dry_run_if_last(dry_run)).await?;
             }
             match &self.in_race {
@@ -500,7 +520,6 @@ impl Shared {
                     return self.give(Ok(Bytes::new())).await;
                 }
                 self.stop_dry_run_if_new().await?;
-                self.warn_of_renamed_signal();
                 // A group of steps finds the winner of its race by their times.
                 if !self.plan.frees_thread && self.journal().entries(|all| all.has(&self.path)) {
                     Box::pin(self.keep_order_of_waits()).await;
@@ -700,6 +719,7 @@ impl Shared {
         self.go_on().await?;
         if outcome.is_err() && !self.plan.spares_undos {
             journal.excuse_before(&self.path);
+            self.steps.excuse_branches();
         }
         if outcome.as_ref().is_err_and(|error| StepFailed::of(error).is_some()) {
             journal.give_failure(&self.path);

@@ -41,7 +41,7 @@ pub enum StepKind {
 pub enum IfPast {
     /// It stores an empty result, and so takes effect only from now on. In a branch, that holds the job.
     Skip,
-    /// It runs, also in a strict job.
+    /// It runs.
     Run,
 }
 
@@ -68,7 +68,7 @@ pub struct StepPlan {
     pub call_timeout: Option<Duration>,
     /// The name of the [signal](StepKind::Signal) of a wait, in place of its own. A successor gets the unread signals of such a name.
     pub signal: Option<String>,
-    /// Without it, a new step in the past holds a strict job, and runs in any other.
+    /// Without it, a new step in the past holds its job.
     pub if_past: Option<IfPast>,
     /// The host interrupts an attempt at its timeout, and [says so](super::Step::interrupt). Otherwise the attempt's time decides
     /// whether its result is late.

@@ -161,6 +161,14 @@ impl Steps {
     /// Says that a task which has taken steps was cancelled, or is left behind. What it does not come to then is not skipped.
     pub fn lose_branch(&self) {
         self.journal().excuse_all();
+        self.excuse_branches();
+    }
+
+    /// Says that the code of this job or attempt may leave out steps that its branches have stored, and guards against that itself. Not
+    /// a stable interface.
+    #[doc(hidden)]
+    pub fn excuse_branches(&self) {
+        self.journal().excuse_branches(self.level);
     }
 
     /// Holds the job, because its code does not fit what is stored. Steps that run are stored, and no other begins. The future returns

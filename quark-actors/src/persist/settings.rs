@@ -144,7 +144,9 @@ pub struct OperationOptions {
     pub jobs: Vec<Text>,
     /// The jobs that are cancelled if they have not ended this long after their first run has begun.
     pub job_timeouts: BTreeMap<Text, Duration>,
-    /// The jobs that are held before they run a new step or wait in the past; see [`IfPast`](crate::steps::IfPast).
+    /// The jobs that are not held if a replay leaves their stored steps, because they name those by data that change.
+    pub lenient_jobs: Vec<Text>,
+    /// The jobs that are held for that even if `lenient_jobs` names them. All others are by default.
     pub strict_jobs: Vec<Text>,
     /// For a task: the name of the task that is started with a job's id and error when that fails, is refused or times out.
     pub on_failure: Option<Text>,
@@ -197,6 +199,7 @@ impl Default for OperationOptions {
             overlap_saves: false,
             jobs: Vec::new(),
             job_timeouts: BTreeMap::new(),
+            lenient_jobs: Vec::new(),
             strict_jobs: Vec::new(),
             on_failure: None,
             default_on_failure: None,
@@ -214,6 +217,11 @@ impl Default for OperationOptions {
 }
 
 impl OperationOptions {
+    pub(crate) fn is_strict(&self, method: &str) -> bool {
+        let has = |jobs: &[Text]| jobs.iter().any(|job| job == method);
+        !has(&self.lenient_jobs) || has(&self.strict_jobs)
+    }
+
     pub(crate) fn clamped(mut self) -> Self {
         (self.keep_keys, self.give_up_after) =
             (self.keep_keys.min(100 * MAX_TIMEOUT), self.give_up_after.min(100 * MAX_TIMEOUT));

@@ -88,9 +88,9 @@ impl TaskSettings {
         Ok(())
     }
 
-    /// Has a job held before it runs a new step or wait in the past.
-    pub fn set_strict(&mut self) {
-        self.settings.operations.strict_jobs = vec![TASK_METHOD.into()];
+    /// Sets whether a job is held if a replay leaves its stored steps.
+    pub fn set_strict(&mut self, is_strict: bool) {
+        self.settings.operations.lenient_jobs = if is_strict { Vec::new() } else { vec![TASK_METHOD.into()] };
     }
 
     /// Names the task that is started when a job fails, is refused or times out.

@@ -72,10 +72,9 @@ impl Order {
     /// Returns the errors of races whose branches cannot race.
     #[job]
     async fn race_wrongly(&self, job: Beside<Facts>) -> Result<Vec<String>> {
-        let (work, nap) = (|| step(&job, "a", || self.work(0)), || sleep(&job, "a", DAY));
+        let work = || step(&job, "a", || self.work(0));
         let outcomes = [
             race(&job, "none").await,
-            race(&job, "twice").branch(work(), drop).branch(nap(), drop).await,
             race(&job, "plain").branch(work(), drop).branch(std::future::pending::<Result<()>>(), drop).await,
         ];
         Ok(outcomes.into_iter().filter_map(|outcome| Some(outcome.err()?.to_string())).collect())
@@ -328,8 +327,7 @@ async fn a_job_with_too_many_steps_fails_and_is_told_what_to_do() {
 async fn a_race_refuses_branches_that_cannot_race() {
     let silo = World::new(Clock::for_tests()).silo("a").await;
     let errors = Order::at(&silo, "7").race_wrongly().await.unwrap();
-    for (position, text) in ["at least one branch", "used twice", "must be one step"].into_iter().enumerate()
-    {
+    for (position, text) in ["at least one branch", "must be one step"].into_iter().enumerate() {
         assert!(errors[position].contains(text), "{errors:?}");
     }
 }

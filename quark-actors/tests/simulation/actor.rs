@@ -341,10 +341,10 @@ struct JobRun {
     attempt: u32,
 }
 
-/// The same actor with strict jobs, or with none. On a store that keeps no jobs, a type that has some does not start.
-pub(crate) struct Variant<const HAS_STRICT_JOBS: bool>(pub(crate) Journal);
+/// The same actor with jobs that are not strict, or with none. On a store that keeps no jobs, a type that has some does not start.
+pub(crate) struct Variant<const HAS_LENIENT_JOBS: bool>(pub(crate) Journal);
 
-impl<const HAS_STRICT_JOBS: bool> Actor for Variant<HAS_STRICT_JOBS> {
+impl<const HAS_LENIENT_JOBS: bool> Actor for Variant<HAS_LENIENT_JOBS> {
     type State = State;
     const NAME: &'static str = Journal::NAME;
     const INTERLEAVED: &'static [&'static str] = Journal::INTERLEAVED;
@@ -353,8 +353,8 @@ impl<const HAS_STRICT_JOBS: bool> Actor for Variant<HAS_STRICT_JOBS> {
 
     fn operation_options() -> OperationOptions {
         let mut options = Journal::operation_options();
-        if HAS_STRICT_JOBS {
-            options.strict_jobs = options.jobs.clone();
+        if HAS_LENIENT_JOBS {
+            options.lenient_jobs = options.jobs.clone();
         } else {
             options.jobs.clear();
             options.job_timeouts.clear();

@@ -196,8 +196,10 @@ impl Cluster {
         };
         let new = move |actor: &str| Journal::new(run.clone(), actor, id, schema);
         let silo = match has_queues {
-            true if plan.has(Feature::Deploy) => silo.actor_with(options, new),
-            true => silo.actor_with(options, move |actor| Variant::<true>(new(actor))),
+            true if plan.has(Feature::Deploy) => {
+                silo.actor_with(options, move |actor| Variant::<true>(new(actor)))
+            }
+            true => silo.actor_with(options, new),
             false => silo.actor_with(options, move |actor| Variant::<false>(new(actor))),
         };
         match silo.start().await {

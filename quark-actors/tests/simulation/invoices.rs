@@ -43,7 +43,7 @@ struct Invoice;
 
 #[actor(state = Facts, keep_jobs = KEEP_JOBS)]
 impl Invoice {
-    #[job(strict)]
+    #[job]
     async fn settle(&self, job: Beside<Facts>) -> Result<u32> {
         turn_step(&job, "book", |facts| {
             facts.bookings += 1;

@@ -330,7 +330,7 @@ struct Approval(Arc<Book>, SiloId);
 
 #[actor(retry_policy = policy())]
 impl Approval {
-    #[job(strict)]
+    #[job]
     async fn run(&self, job: Beside<()>, pieces: [usize; 3]) -> Result<Option<u32>> {
         let [before, child, after] = pieces;
         step(&job, "before", || self.0.work(before, self.1)).await?;

@@ -38,7 +38,7 @@ pub const QUARK_STEP_UNTIL: i32 = 4;
 /// A new step or wait in the past stores an empty result. In a group, with a callback or on another thread, that is an error.
 pub const QUARK_IF_PAST_SKIP: i32 = 1;
 
-/// It runs, also in a strict job.
+/// It runs.
 pub const QUARK_IF_PAST_RUN: i32 = 2;
 
 /// A step or a wait of a job, for `quark_turn_step`, which frees it. That also reports the invalid arguments of the
@@ -276,7 +276,7 @@ pub unsafe extern "C" fn quark_step_set_timeout_ms(
 }
 
 /// Says what a step or a wait does if it is new, and the job has not yet come to the newest one that it has stored: a
-/// `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/workflows/changing.md.
+/// `QUARK_IF_PAST_...` constant. Without it, such a step holds its job; see docs/workflows/changing.md.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`.
 #[unsafe(no_mangle)]

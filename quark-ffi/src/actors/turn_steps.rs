@@ -376,7 +376,7 @@ fn report(attempt: &Attempt, outcome: Result<Bytes>) -> Result<Report> {
 /// Errors: `QUARK_HANDLER_FAILED` with the stored refusal, or for a step that was given up (see `quark_error_failed_step`);
 /// `quark_turn_pass_on` makes either the end of the outer step or the job. `QUARK_CANCELLED` if this run was suspended or
 /// cancelled, and `QUARK_NOT_RUNNING` if its silo has ended: end `turn` in any way. `QUARK_INVALID_ARGUMENT` for an invalid
-/// step, a name that is used twice, outside of a job, and within a turn.
+/// step, outside of a job, and within a turn. A name that is used twice holds the job.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_step(
     turn: *mut quark_turn_t,

@@ -4,7 +4,7 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use quark_actors::host::check_collection_name;
-use quark_actors::messages::Parameter;
+use quark_actors::messages::{OperationOptions, Parameter};
 use quark_core::Error;
 
 use crate::actors::step_plans::retry_policy;
@@ -105,7 +105,7 @@ pub unsafe extern "C" fn quark_config_set_actor_job_timeout_ms(
     }
 }
 
-/// Has a job held before it runs a new step or wait in the past; see `quark_step_set_if_past`. Call it after
+/// Has a job held if a replay leaves its stored steps, which is the default; see `quark_step_set_if_past`. Call it after
 /// `quark_config_set_actor_job`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_job_strict(
@@ -116,14 +116,34 @@ pub unsafe extern "C" fn quark_config_set_actor_job_strict(
     // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
     unsafe {
         set(config, "actor_job_strict", actor_type, |actors| {
-            let name = pointer::text(method_name, "method_name")?;
-            if !actors.operations.jobs.iter().any(|job| job == name) {
-                return Err(Error::invalid("method_name", name, "is no job of this type"));
-            }
-            actors.operations.strict_jobs.push(name.into());
-            Ok(())
+            set_strict(&mut actors.operations, pointer::text(method_name, "method_name")?, true)
         })
     }
+}
+
+/// Lets a replay of a job run new steps wherever it meets them. That is for a job that names its steps by data that change. Call it after
+/// `quark_config_set_actor_job`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_job_lenient(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    method_name: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_job_lenient", actor_type, |actors| {
+            set_strict(&mut actors.operations, pointer::text(method_name, "method_name")?, false)
+        })
+    }
+}
+
+fn set_strict(operations: &mut OperationOptions, name: &str, is_strict: bool) -> quark_core::Result<()> {
+    if !operations.jobs.iter().any(|job| job == name) {
+        return Err(Error::invalid("method_name", name, "is no job of this type"));
+    }
+    operations.lenient_jobs.retain(|job| job != name);
+    operations.lenient_jobs.extend((!is_strict).then(|| name.into()));
+    Ok(())
 }
 
 /// Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24

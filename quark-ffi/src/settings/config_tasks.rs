@@ -219,7 +219,7 @@ pub unsafe extern "C" fn quark_config_set_task_keep_jobs_ms(
     unsafe { set(config, "task_keep_jobs", name, |task| task.set_keep_jobs(time(time_ms)?)) }
 }
 
-/// Has a job of the task held before it runs a new step or wait in the past; see `quark_step_set_if_past`.
+/// Has a job of the task held if a replay leaves its stored steps, which is the default; see `quark_step_set_if_past`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_task_strict(
     config: *mut quark_config_t,
@@ -228,7 +228,22 @@ pub unsafe extern "C" fn quark_config_set_task_strict(
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe {
         set(config, "task_strict", name, |task| {
-            task.set_strict();
+            task.set_strict(true);
+            Ok(())
+        })
+    }
+}
+
+/// Lets a replay of the task run new steps wherever it meets them. That is for a task that names its steps by data that change.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_lenient(
+    config: *mut quark_config_t,
+    name: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        set(config, "task_lenient", name, |task| {
+            task.set_strict(false);
             Ok(())
         })
     }

@@ -168,8 +168,6 @@ static void err(quark_turn_t *job) {
     quark_error_t *error = NULL;
 #define REFUSES(step, message) FAILS(quark_turn_step(job, (step), NULL, &error), QUARK_INVALID_ARGUMENT, message)
     CHECK(quark_turn_step_name(job) == NULL);
-    OK(quark_turn_step(job, nap("twice"), NULL, &error));
-    REFUSES(nap("twice"), "name=\"twice\": is used twice");
     REFUSES(nap(NULL), "name=NULL");
     REFUSES(nap(""), "name=\"\"");
     REFUSES(quark_step_new("a", 0, answer, ""), "kind=0");

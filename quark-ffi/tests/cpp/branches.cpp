@@ -99,8 +99,6 @@ static void first(const Job &job) {
     group.sleep("nap", 50ms), group.wait_all();
     CHECK(fails(group.try_wait_first("nobody"), QUARK_INVALID_ARGUMENT, "count=0"));
     CHECK(fails(group.try_race("empty"), QUARK_INVALID_ARGUMENT, "at least one branch"));
-    group.signal("same"), group.sleep("same", 1h);
-    CHECK(fails(group.try_race("twins"), QUARK_INVALID_ARGUMENT, "used twice"));
 }
 
 static void caught_refusal(const Job &job) {

@@ -79,8 +79,6 @@ public:
 
     static void err(quark::Beside<Order> job) {
         const auto nothing = [] {};
-        steps::step(job, "twice", nothing);
-        CHECK(fails(steps::try_step(job, "twice", nothing), QUARK_INVALID_ARGUMENT, "name=\"twice\": is used twice"));
         CHECK(fails(steps::try_step(job, std::string("a\0b", 3), nothing), QUARK_INVALID_ARGUMENT, "name="));
         CHECK(fails(steps::try_step(job, Step("a").retry(quark::Retry().attempts(0)), nothing), QUARK_INVALID_ARGUMENT, "attempts=0"));
         CHECK(fails(steps::try_step(job, "nan", [] { return NAN; }), QUARK_HANDLER_FAILED, "cannot be stored"));

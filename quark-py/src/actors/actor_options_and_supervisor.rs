@@ -63,7 +63,7 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
             "retry_policy" => operations.retry_policy = retry_policy::convert(&value)?,
             "attempt_policy" => operations.attempt_policy = attempt_policy::convert(&value)?,
             "jobs" => operations.jobs = texts()?,
-            "strict_jobs" => operations.strict_jobs = texts()?,
+            "lenient_jobs" => operations.lenient_jobs = texts()?,
             "secrets" => operations.secrets = texts()?,
             "failure_task" => operations.on_failure = value.extract::<Option<String>>()?.map(Into::into),
             "default_failure_task" => {

@@ -158,6 +158,10 @@ impl Steps {
         self.0.check_undo(letter(message, None)?).or_raise(py)
     }
 
+    fn excuse_branches(&self) {
+        self.0.excuse_branches();
+    }
+
     fn lose_branch(&self) {
         self.0.lose_branch();
     }

@@ -90,6 +90,19 @@ pub(super) async fn uncounted<F: Future + Unpin>(mut future: F) -> F::Output {
     .await
 }
 
+/// Has the job polled once more, so that the other branches of a `select!` begin their steps before this one ends.
+pub(super) async fn let_branches_begin() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        of_task(cx).as_ref().unwrap_or(cx.waker()).wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
 /// Returns true if the running code is known to be one of several branches. With `looks_closely`, it lets the job be polled once more,
 /// so that each other branch begins a step or shows its wait.
 pub(super) async fn is_in_branch(looks_closely: bool) -> bool {

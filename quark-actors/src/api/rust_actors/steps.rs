@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::interleaved_methods::Beside;
 use super::job_steps::JobSteps;
-use super::job_wakers::{is_in_branch, uncounted};
+use super::job_wakers::{is_in_branch, let_branches_begin, uncounted};
 use super::method_errors::panicked;
 use super::turn::Turn;
 use crate::base::codec::{encode_shaped, read, read_strictly};
@@ -95,8 +95,8 @@ pub fn is_replaying<S>(job: &Beside<S>) -> bool {
 
 /// A step that runs when it is awaited, unless its outcome is stored.
 ///
-/// Its error is a refusal, a [`StepFailed`](crate::steps::StepFailed), or `INVALID_ARGUMENT` for a name that is used twice. A stored
-/// result that is no `T` holds the job.
+/// Its error is a refusal or a [`StepFailed`](crate::steps::StepFailed). A name that is used twice holds the job, and so does a stored
+/// result that is no `T`.
 #[must_use = "a step runs when it is awaited"]
 pub struct Step<'a, T> {
     of_job: Result<Steps>,
@@ -260,6 +260,9 @@ impl OpenStep {
     }
 
     pub(super) async fn next(&mut self, report: Report) -> Result<Next> {
+        if self.is_new && self.step.has_due_branches() {
+            let_branches_begin().await;
+        }
         if std::mem::take(&mut self.is_new) && is_in_branch(self.step.may_be_added_in_past()).await {
             self.step.note_branch();
         }
@@ -404,7 +407,7 @@ pub fn if_past<'a, T: 'a>(choice: IfPast, wait: BoxFuture<'a, T>) -> BoxFuture<'
 /// Waits for a time, which counts from the first run that comes here. Meanwhile the job needs no memory.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` outside of a job, within a turn, and for a name that is used twice.
+/// `INVALID_ARGUMENT` outside of a job, and within a turn.
 #[track_caller]
 pub fn sleep<S>(job: &Beside<S>, name: impl Into<String>, time: Duration) -> BoxFuture<'static, Result<()>> {
     let begin = wait(job, name, StepKind::Sleep(time));

@@ -71,9 +71,15 @@ impl Task {
         self.with(|settings| settings.set_keep_jobs(time))
     }
 
-    /// Has a job held before it runs a new step or wait in the past; see [`IfPast`](crate::steps::IfPast).
+    /// Has a job held if a replay leaves its stored steps, which is the default; see [`IfPast`](crate::steps::IfPast).
     pub fn strict(mut self) -> Self {
-        self.settings.iter_mut().for_each(TaskSettings::set_strict);
+        self.settings.iter_mut().for_each(|settings| settings.set_strict(true));
+        self
+    }
+
+    /// Lets a replay run new steps wherever it meets them. That is for a task that names its steps by data that change.
+    pub fn lenient(mut self) -> Self {
+        self.settings.iter_mut().for_each(|settings| settings.set_strict(false));
         self
     }
 

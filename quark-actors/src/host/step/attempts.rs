@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quark_core::host::{self, ActorWork, RetryAdvice};
 use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result};
 
+use super::past::Misfit;
 use super::{Next, Report, Round, Shared};
 use crate::engine::runs::task_log::TaskLog;
 use crate::host::step_plan::StepKind;
@@ -113,9 +114,11 @@ impl Shared {
 
     pub(super) async fn attempt_ended(&self, report: Report, began: SystemTime) -> Result<()> {
         self.is_only_promised.store(false, Ordering::Relaxed);
-        if let Some(reason) = self.misfit_of(&report) {
-            return self.hold(reason).await;
-        }
+        let in_past = match self.misfit_of(&report) {
+            Some(Misfit::Holds(reason)) => return self.hold(reason).await,
+            Some(Misfit::FailsInPast(reason)) => Some(reason),
+            None => None,
+        };
         // A turn that has stored the outcome was judged before.
         let fate = if self.entry(EntryKind::Outcome).is_some() { Fate::Kept } else { self.fate_of(&report) };
         let report = match fate {
@@ -133,7 +136,7 @@ impl Shared {
         };
         self.close_attempt(&report);
         self.free_place();
-        self.store_report(report, began).await
+        self.store_report(report, began, in_past).await
     }
 
     /// Ends the running attempt without its host. `report` is `None` if nobody wants its result. The slots of its limits are left to the
@@ -149,7 +152,7 @@ impl Shared {
         self.close_attempt(&Report::Nothing);
         // An error means that the run has ended meanwhile.
         let _ = match report {
-            Some(report) => self.store_report(report, began).await,
+            Some(report) => self.store_report(report, began, None).await,
             None => self.store_loss().await,
         };
         self.job().leave();
@@ -173,7 +176,13 @@ impl Shared {
         self.journal().end_attempt(self.number, &self.path, has_succeeded);
     }
 
-    pub(super) async fn store_report(&self, report: Report, began: SystemTime) -> Result<()> {
+    /// `in_past` is the reason of a [failure in the past](Misfit::FailsInPast).
+    pub(super) async fn store_report(
+        &self,
+        report: Report,
+        began: SystemTime,
+        in_past: Option<String>,
+    ) -> Result<()> {
         if self.entry(EntryKind::Outcome).is_some() {
             // Its turn has stored it.
             self.report_recovery();
@@ -217,7 +226,7 @@ impl Shared {
             self.job().leave();
             return self.go_on().await;
         }
-        Box::pin(self.attempt_failed(error, began, is_logged)).await
+        Box::pin(self.attempt_failed(error, began, is_logged, in_past)).await
     }
 
     /// Returns true if the attempt has ended after this time for the task's limit, and not for its own.
@@ -226,7 +235,13 @@ impl Shared {
             && self.plan.timeout.is_none_or(|own| took < own)
     }
 
-    async fn attempt_failed(&self, error: Error, began: SystemTime, is_logged: bool) -> Result<()> {
+    async fn attempt_failed(
+        &self,
+        error: Error,
+        began: SystemTime,
+        is_logged: bool,
+        in_past: Option<String>,
+    ) -> Result<()> {
         // To a run, the codes of a conflict and of a stop would mean that it has met one itself.
         let is_misleading = matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotRunning);
         let mut run = Run::of_step(self.history(), began);
@@ -236,16 +251,19 @@ impl Shared {
             let report = if is_logged { host::count_failure } else { host::report_failure };
             self.report(|caller, work| report(caller, work, error, Some(attempt), run.pause()));
         }
-        match run.ending() {
-            Some(Ending::Repeat(due)) => {
+        let is_in_past = in_past.is_some();
+        match (run.ending(), in_past) {
+            (Some(Ending::Repeat(due)), _) => {
                 for inner in self.journal().entries(|entries| entries.after_failure(&self.path)) {
                     let path = inner.path();
                     self.steps.store().add(inner, Vec::new());
                     self.journal().decided(&path).await;
                 }
-                self.store(Entry::of_attempt(&self.path, run.history().clone(), *due), Vec::new()).await
+                let attempt = Entry::of_attempt(&self.path, run.history().clone(), *due);
+                self.store(attempt.in_past(is_in_past), Vec::new()).await
             }
-            Some(Ending::GivenUp(error)) => {
+            (Some(Ending::GivenUp(_)), Some(reason)) => self.hold(reason).await,
+            (Some(Ending::GivenUp(error)), None) => {
                 let took = self.now().duration_since(began).unwrap_or_default();
                 self.end_after(took, Err(self.failed(error))).await?;
                 self.report(host::report_recovery);

@@ -44,7 +44,9 @@ impl Shared {
                 Ok(Some(letter)) => letter,
                 Ok(None) => return self.begin_attempt().await,
                 // The call would have failed in the same way.
-                Err(error) => return self.store_report(Report::Failed(error), began).await.map(|()| None),
+                Err(error) => {
+                    return self.store_report(Report::Failed(error), began, None).await.map(|()| None);
+                }
             }
         };
         match child_of(self.job(), letter, &self.plan) {

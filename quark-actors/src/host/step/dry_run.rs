@@ -17,13 +17,6 @@ impl Shared {
         Ok(())
     }
 
-    /// Ends a dry run at an open wait that would no longer read the signal for which it has begun.
-    pub(super) async fn stop_dry_run_if_signal_is_renamed(&self, dry_run: &DryRun) -> Result<()> {
-        let Some((old, new)) = self.renamed_signal() else { return Ok(()) };
-        let wait = format!("{}, for the signal {new:?} in place of {old:?}", self.path);
-        self.stop_dry_run(dry_run, Forecast::NewStep(wait)).await
-    }
-
     /// Ends a dry run at a step or a wait of which nothing is stored.
     pub(super) async fn stop_dry_run_if_new(&self) -> Result<()> {
         self.stop_dry_run_unless(|all| all.has(&self.path) || all.has_inner_steps(&self.path)).await

@@ -1,42 +1,70 @@
-//! What a step does that its run comes to [in the past](crate::rules::workflows), where only a changed program has new ones.
+//! What a step does that its run comes to [in the past](crate::rules::workflows), where only a changed program has new ones, and
+//! the other ways in which a step can show that the code does not follow its journal.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::{ErrorKind, Result};
 
 use super::{MAX_STEPS, Report, Shared};
-use crate::host::step_plan::IfPast;
+use crate::host::step_plan::{IfPast, StepKind};
+use crate::host::steps::Steps;
 use crate::rules::runs::is_crash;
 use crate::rules::workflows::{Arrival, Entry, EntryKind, Mark, StepPath};
-use crate::storage::ActorKey;
+
+/// The real time without progress for which a new step waits for a replay that is not known to be idle, as one with threads. It is
+/// long, because code that is only slow would be held again at each try.
+const SLOW_REPLAY: Duration = Duration::from_secs(60);
+/// The same in tests and checks, where somebody waits for the answer.
+const SLOW_TEST_REPLAY: Duration = Duration::from_secs(10);
+
+/// The attempt of a step has ended in a way that does not fit its inner steps, for this reason.
+pub(super) enum Misfit {
+    Holds(String),
+    /// The failure may be a passing one, so it is retried. The job is held if the step would be given up for it.
+    FailsInPast(String),
+}
+
+/// A job with a verdict ends anyway.
+pub(super) fn hold_for_duplicate(steps: &Steps, path: &StepPath) {
+    if steps.journal().verdict().is_none() {
+        steps.job().hold(format!(
+            "the name \"{path}\" is used twice; give each step and wait its own, and number those of a loop"
+        ));
+    }
+}
 
 impl Shared {
     /// Finds out where the step stands, and holds the job or skips the step if that follows. Returns true if it has ended
     /// without a stored outcome.
     pub(super) async fn meet_past(&self) -> Result<bool> {
         let journal = self.journal();
-        let arrival = journal.arrive(self.number, self.is_in_branch.load(Ordering::Relaxed));
+        let mut arrival = journal.arrive(self.number, self.is_in_branch.load(Ordering::Relaxed));
         let (is_stored, mark) = journal.entries(|all| (all.has(&self.path), all.mark(&self.path)));
-        if is_stored || journal.entries(|all| all.has_inner_steps(&self.path)) {
+        let has_inner_steps = journal.entries(|all| all.has_inner_steps(&self.path));
+        if is_stored || has_inner_steps {
             Box::pin(self.store_skips()).await;
         }
-        match &arrival {
-            Arrival::InBranch => Box::pin(self.check_branch(!is_stored)).await?,
-            Arrival::Present => journal.set_catching_up(false),
-            Arrival::Past { .. } if self.plan.if_past == Some(IfPast::Run) => journal.set_catching_up(true),
-            Arrival::Past { .. } => {}
+        if matches!(arrival, Arrival::InBranch) {
+            Box::pin(self.check_branch(!is_stored)).await?;
         }
         if let Some(mark) = mark {
             Box::pin(self.outwait_cancellation(mark)).await?;
         }
         let outcome = self.entry(EntryKind::Outcome);
+        let was_cancelled = mark == Some(Mark::Cancelled) && outcome.is_none();
+        let is_new = !is_stored || was_cancelled && self.entry(EntryKind::Begun).is_none();
+        if is_new && !has_inner_steps && journal.missing(self.steps.level().step()).is_some() {
+            arrival = Box::pin(self.outwait_branches(arrival)).await?;
+        }
+        match &arrival {
+            Arrival::Present => journal.set_catching_up(false),
+            Arrival::Past { .. } if self.plan.if_past == Some(IfPast::Run) => journal.set_catching_up(true),
+            _ => {}
+        }
         if let Arrival::Past { newest } = &arrival {
-            let was_cancelled = mark == Some(Mark::Cancelled) && outcome.is_none();
-            if (!is_stored || was_cancelled && self.entry(EntryKind::Begun).is_none())
-                && journal.verdict().is_none()
-                && Box::pin(self.add_in_past(newest, is_stored)).await?
-            {
+            if is_new && journal.verdict().is_none() && Box::pin(self.add_in_past(newest, is_stored)).await? {
                 return Ok(true);
             }
             let is_error = outcome.as_ref().is_some_and(|outcome| outcome.outcome().is_err());
@@ -50,6 +78,31 @@ impl Shared {
         }
         // A wait that was cancelled or left out was not passed. It is open again, so later runs would not pass it either.
         Ok(outcome.is_none() && mark.is_none() && self.was_passed_as_sleep(&arrival))
+    }
+
+    /// Returns where a new step stands once the branches of its level have come as far as they can. Even a step that seems sequential
+    /// may have branches beside it that have not begun yet.
+    async fn outwait_branches(&self, arrival: Arrival) -> Result<Arrival> {
+        let (journal, level) = (self.journal(), self.steps.level().step());
+        let is_sequential = match (&arrival, self.plan.if_past) {
+            (Arrival::Past { .. }, _) | (Arrival::InBranch, Some(_)) => return Ok(arrival),
+            (_, None) if !self.job().is_strict() => return Ok(arrival),
+            (arrival, _) => matches!(arrival, Arrival::Present),
+        };
+        let patience = if self.clock().is_test_clock() { SLOW_TEST_REPLAY } else { SLOW_REPLAY };
+        let missing = if is_sequential && journal.has_stalled(level) {
+            journal.missing(level)
+        } else {
+            tokio::select! {
+                biased;
+                () = journal.leaving() => return self.halt().await.map(|()| arrival),
+                () = journal.gets_verdict() => None,
+                missing = journal.outwait_branches(level, patience) => missing,
+            }
+        };
+        let Some(newest) = missing else { return Ok(arrival) };
+        journal.put_in_past(self.number);
+        Ok(Arrival::Past { newest })
     }
 
     /// A sleep stores no outcome. If a deploy has made something else of it, it must not begin anew.
@@ -69,7 +122,7 @@ impl Shared {
     async fn check_branch(&self, is_new: bool) -> Result<()> {
         if self.plan.if_past == Some(IfPast::Skip) && is_new && self.journal().verdict().is_none() {
             let reason = format!(
-                "\"{}\" has if_past(skip), but runs beside other branches, where nobody knows the past; take it only in new jobs, by a parameter whose default leaves it out",
+                "\"{}\" has if_past(skip), but runs beside other branches; take it only in new jobs, by a parameter whose default leaves it out",
                 self.path
             );
             return self.hold(reason).await;
@@ -93,18 +146,13 @@ impl Shared {
             }
             Some(IfPast::Run) => {}
             _ if self.job().is_strict() || skips > 0 => {
-                let missing =
-                    journal.oldest_unreached(&self.path.outer()).filter(|step| !newest.contains(step));
-                let missing = missing
-                    .map(|step| format!(", and the code has not come to its stored step \"{step}\""))
-                    .unwrap_or_default();
+                let missing = journal.oldest_unreached(&self.path.outer()).unwrap_or_else(|| newest.clone());
                 let reason = format!(
-                    "\"{}\" is new, but the job has gone on to \"{newest}\" before{missing}; if that step was renamed, restore its name, because --force would run it again; if it was removed on purpose, use `quark jobs retry --force`; otherwise give the new one if_past",
+                    "\"{}\" is new, but the replay has not reached the stored step \"{missing}\". After a deploy, restore the old steps, or give an added one if_past. Other causes are data that are read outside of a step, and a step in `finally` or `except` before a retry. `quark jobs retry --force` runs it, even if it was only renamed",
                     self.path
                 );
                 self.hold(reason).await?;
             }
-            _ if journal.add_in_past() => self.warn_of_past(newest),
             _ => {}
         }
         Ok(false)
@@ -120,7 +168,7 @@ impl Shared {
     }
 
     /// Returns why the end of an attempt shows that its code does not fit its inner steps.
-    pub(super) fn misfit_of(&self, report: &Report) -> Option<String> {
+    pub(super) fn misfit_of(&self, report: &Report) -> Option<Misfit> {
         let journal = self.journal();
         let (error, uncaught) = match report {
             Report::Value(_) => (None, None),
@@ -133,9 +181,12 @@ impl Shared {
             _ => return None,
         };
         let is_cut_short = || journal.is_leaving() || journal.was_told(self.number) || self.is_outlived();
-        uncaught.or_else(|| {
-            journal.misfit_of_ending(self.number, error, self.job().is_strict()).filter(|_| !is_cut_short())
-        })
+        if let Some(reason) = uncaught {
+            return Some(Misfit::Holds(reason));
+        }
+        let reason = journal.misfit_of_ending(self.number, error, self.job().is_strict());
+        let is_retried = matches!(report, Report::Failed(_)) && self.clock().dry_run().is_none();
+        reason.filter(|_| !is_cut_short()).map(if is_retried { Misfit::FailsInPast } else { Misfit::Holds })
     }
 
     pub(super) async fn hold(&self, reason: String) -> Result<()> {
@@ -143,13 +194,19 @@ impl Shared {
         self.halt().await
     }
 
-    /// One step that a deploy has added is usually meant for all jobs. Several places look like the rounds of a loop.
-    fn warn_of_past(&self, newest: &StepPath) {
-        let (ActorKey { actor_type, actor_id }, method) =
-            (self.job().work().actor(), self.job().work().method());
-        if self.job().context().is_first_warning(&format!("past of {method}")) {
-            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, step = %self.path, %newest,
-                "a job runs new steps at several places in its past, as for each old round of a loop; give them if_past, or make the job strict");
-        }
+    /// Returns why an open wait must not go on: it would no longer read the signal for which it has begun.
+    pub(super) fn renamed_signal(&self) -> Option<String> {
+        let StepKind::Signal(_) = self.plan.kind else { return None };
+        let (journal, new) = (self.journal(), self.plan.signal.as_deref().unwrap_or(self.path.name()));
+        let old = journal.entries(|all| {
+            let old = all.awaited_signal(&self.path).filter(|old| *old != new && !all.was_forced(&self.path));
+            old.map(str::to_owned)
+        })?;
+        journal.verdict().is_none().then(|| {
+            format!(
+                "\"{}\" has begun to wait for the signal {old:?}, and now names {new:?}. Restore the old name, or use `quark jobs retry --force` and send the new one",
+                self.path
+            )
+        })
     }
 }

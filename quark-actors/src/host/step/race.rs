@@ -167,17 +167,14 @@ impl Shared {
         let is_wait = matches!(self.plan.goal(), Goal::Deadline | Goal::Condition | Goal::Signal(_));
         match journal.orphan_of(&self.path.outer()) {
             None if is_wait => return Ok(()),
-            Some(orphan) if !is_wait && journal.entries(|all| all.wait(&orphan).is_none()) => {
-                let problem = format!(
+            Some(orphan)
+                if !is_wait && job.is_strict() && journal.entries(|all| all.wait(&orphan).is_none()) =>
+            {
+                let reason = format!(
                     "the new branch \"{}\" may repeat \"{orphan}\", whose branch is gone; keep the names of branches while jobs are in their race",
                     self.path
                 );
-                if job.is_strict() {
-                    return self.hold(problem).await;
-                }
-                if job.context().is_first_warning(&format!("branches of {}", job.work().method())) {
-                    tracing::warn!(target: quark_core::HANDLER, id = %job.stored_job().id(), "{problem}");
-                }
+                return self.hold(reason).await;
             }
             _ => {}
         }

@@ -198,25 +198,6 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the stored and the present name of the signal of an open wait, if a deploy has changed it.
-    pub(super) fn renamed_signal(&self) -> Option<(String, &str)> {
-        let StepKind::Signal(_) = self.plan.kind else { return None };
-        let new = self.plan.signal.as_deref().unwrap_or(self.path.name());
-        let old = self
-            .journal()
-            .entries(|all| all.awaited_signal(&self.path).filter(|old| *old != new).map(str::to_owned));
-        Some((old?, new))
-    }
-
-    pub(super) fn warn_of_renamed_signal(&self) {
-        let Some((old, new)) = self.renamed_signal() else { return };
-        let job = self.job().stored_job();
-        if self.job().context().is_first_warning(&format!("signal {old} of {}", job.method())) {
-            tracing::warn!(target: quark_core::HANDLER, id = %job.id(), wait = %self.path, %old, new,
-                "a job has begun its wait for a signal of another name, which the wait no longer reads; restore that name, or send the signal again with the new one");
-        }
-    }
-
     pub(super) fn warn_of_effects(&self, end: Option<SystemTime>) {
         let (message, line) = (self.job().stored_job(), &self.plan.place);
         let (actor_type, method) = (&message.actor().actor_type, message.method());

@@ -217,8 +217,8 @@ impl Delivery {
             }
         }
         if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
-            if let Some(reason) = self.misfit_of(journal, &event) {
-                self.report(Event::Halted(Halt::Journal(reason)));
+            if let Some(misfit) = self.misfit_of(journal, &event) {
+                self.report(misfit);
             }
             match event {
                 Event::Returned | Event::Suspended { unsure_since: None, .. } => {
@@ -259,9 +259,8 @@ impl Delivery {
         });
     }
 
-    /// Returns why the end of a job's method shows that its code does not fit its journal.
-    fn misfit_of(&self, journal: &Journal, event: &Event) -> Option<String> {
-        let is_before_steps = || self.work.history().has_steps && !journal.has_begun();
+    /// Returns what precedes the end of a job's method if that shows that its code does not fit its journal.
+    fn misfit_of(&self, journal: &Journal, event: &Event) -> Option<Event> {
         let error = match event {
             Event::Failed(error) if error.kind() == ErrorKind::HandlerFailed && !is_crash(error) => {
                 Some(error)
@@ -270,17 +269,17 @@ impl Delivery {
             Event::Returned => None,
             _ => return None,
         };
-        let uncaught = error.and_then(|error| journal.misfit_of_error(JOB, error));
-        uncaught.or_else(|| journal.misfit_of_ending(JOB, error, self.is_strict())).or_else(|| {
-            // Its steps may all be in branches, so that it has no past.
-            let Event::Failed(error) = event else { return None };
-            (self.is_strict() && journal.verdict().is_none() && is_before_steps())
-                .then(|| format!("before its first stored step, it would end with {}", error.message()))
-        })
+        if let Some(reason) = error.and_then(|error| journal.misfit_of_error(JOB, error)) {
+            return Some(Event::Halted(Halt::Journal(reason)));
+        }
+        let reason = journal.misfit_of_ending(JOB, error, self.is_strict())?;
+        let is_retried =
+            matches!(event, Event::Failed(_)) && self.context.options().clock.dry_run().is_none();
+        Some(if is_retried { Event::FailsInPast(reason) } else { Event::Halted(Halt::Journal(reason)) })
     }
 
     pub(crate) fn is_strict(&self) -> bool {
-        self.context.operations().strict_jobs.iter().any(|job| job == self.work.method())
+        self.context.operations().is_strict(self.work.method())
     }
 
     /// Returns true for the error of a step that could leave the method only when a suspension had ended the job's other threads.

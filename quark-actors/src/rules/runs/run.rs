@@ -136,6 +136,8 @@ pub(crate) enum Event {
     },
     /// The method is about to end, and that does not count.
     Halted(Halt),
+    /// The method is about to fail before its stored steps. That may pass, so it is retried, but the job is not given up for it.
+    FailsInPast(String),
     /// Its method then ends with the stored error of a step, which has had to wait for the job's other threads.
     RefusedBefore(Error),
     /// The state that it was to watch has changed already, or may have.
@@ -240,6 +242,8 @@ pub(crate) struct Run {
     /// The ending of a job, once its claim is stored or its method has ended.
     decided: Option<Ending>,
     halt: Option<Halt>,
+    /// Why the job is held if the failure of this attempt is its last.
+    failure_in_past: Option<String>,
     /// The [start](Holder::start) of this silo.
     silo: u64,
     /// The error of an attempt that is worth a report.
@@ -265,6 +269,7 @@ impl Run {
             last_turn: LastTurn::Open,
             decided: None,
             halt: None,
+            failure_in_past: None,
             silo: 0,
             failure: None,
             pause: None,
@@ -394,6 +399,10 @@ impl Run {
             (Recording(Ending::Suspended(_)), Event::WatchRefused) => {
                 self.history.watched = None;
                 Recording(Ending::Suspended(SystemTime::UNIX_EPOCH))
+            }
+            (state, Event::FailsInPast(reason)) => {
+                self.failure_in_past = Some(reason);
+                state
             }
             (state @ (Queued | Running | Committing { has_succeeded: false }), Event::Halted(halt)) => {
                 self.halt.get_or_insert(halt);
@@ -615,6 +624,10 @@ impl Run {
         } else {
             self.obstacle(due, cx)
         };
+        if let Some(misfit) = self.failure_in_past.take().filter(|_| reason.is_some()) {
+            (self.history, self.failure, self.halt) = (before, None, Some(Halt::Journal(misfit)));
+            return self.halted(cx);
+        }
         match reason {
             Some(reason) => {
                 // The rows for this ending count the attempt.

@@ -216,6 +216,12 @@ pub(crate) struct Entry {
     /// For the outcome of a function or a call: how long its last attempt has run, in milliseconds.
     #[prost(uint32, tag = "43")]
     took: u32,
+    /// For a failed attempt: its code has ended before it came to its stored inner steps.
+    #[prost(bool, tag = "44")]
+    is_in_past: bool,
+    /// The levels of `aside` at which its step was new in the past.
+    #[prost(uint64, tag = "45")]
+    added: u64,
     /// For the outcome of a child that has failed: what that has reported of its failure, for the report of its parent's.
     #[prost(bytes = "bytes", tag = "50")]
     report: Bytes,
@@ -335,6 +341,10 @@ impl Entry {
         Self { number, history: Some(Box::new(history)), ..Self::new(path, EntryKind::Attempt, Some(next)) }
     }
 
+    pub(crate) fn in_past(self, is_in_past: bool) -> Self {
+        Self { is_in_past, ..self }
+    }
+
     pub(crate) fn of_beginning(path: &StepPath, has_undo: bool, child: String) -> Self {
         Self { has_undo, other: child, ..Self::new(path, EntryKind::Begun, None) }
     }
@@ -452,8 +462,8 @@ impl Entry {
         Self { number, ..self }
     }
 
-    pub(super) fn set_aside(self, aside: Aside) -> Self {
-        Self { aside: self.aside | aside.bits(), ..self }
+    pub(super) fn set_aside(self, aside: Aside, added: Aside) -> Self {
+        Self { aside: self.aside | aside.bits(), added: self.added | added.bits(), ..self }
     }
 
     pub(super) fn with_front(self, front: Option<Front>) -> Self {
@@ -678,11 +688,17 @@ impl Entries {
             _ if entry.is_force() => self.trail.skip_all(),
             _ if entry.path.is_empty() => {}
             (EntryKind::Mark, None) => self.trail.reopen(path.clone(), aside),
+            (_, Some(mark)) if mark.is_cancellation() && !self.has_lost(path) => {
+                self.trail.fork(path.clone())
+            }
             _ if entry.is_renewed_wait() => self.trail.reopen(path.clone(), aside),
             (Wait | Call | Attempt | Outcome | Begun | Asked | Decided, _) => {
                 self.trail.work(path.clone(), aside);
             }
             _ => {}
+        }
+        if entry.added != 0 {
+            self.trail.add_in_past(path, Aside::of(entry.added));
         }
         if let Some(front) = &entry.front {
             self.trail.add_front(path.clone(), **front);
@@ -699,10 +715,15 @@ impl Entries {
         self.trail.past_of(outer, |path| self.mark(path).is_some(), end_of)
     }
 
-    /// Returns true if an attempt of a step has failed, and nothing was stored within it since.
+    /// Returns true if an attempt of a step has failed after its stored steps, and nothing was stored within it since.
     pub(crate) fn has_failed_last(&self, path: &StepPath) -> bool {
-        self.get(path, EntryKind::Attempt).is_some()
+        self.get(path, EntryKind::Attempt).is_some_and(|attempt| !attempt.is_in_past)
             && self.within(path).all(|inner| self.trail.position(inner) < self.trail.position(path))
+    }
+
+    /// See [`Trail::was_forced`].
+    pub(crate) fn was_forced(&self, path: &StepPath) -> bool {
+        self.trail.was_forced(path)
     }
 
     /// See [`Trail::was_present`].

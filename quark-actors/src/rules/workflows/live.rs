@@ -64,6 +64,8 @@ pub(crate) struct Journal {
     /// Has the run look whether its job is still its own, and has news.
     doubt: Notify,
     taking_place: tokio::sync::Mutex<()>,
+    /// Held by the one new step that watches the replay. The others wait in their order.
+    watching_replay: tokio::sync::Mutex<()>,
     news_reads: NewsReads,
 }
 
@@ -123,7 +125,10 @@ impl Inner {
         let path = entry.path();
         let reached = self.racing.reached(&path).filter(|_| entry.kind() == EntryKind::Outcome);
         let finish = self.open.number_of(&path).and_then(|step| self.order.finish_of(step));
-        entry.set_aside(self.open.aside(&path)).with_finish(finish).with_reached(reached)
+        entry
+            .set_aside(self.open.aside(&path), self.open.added(&path))
+            .with_finish(finish)
+            .with_reached(reached)
     }
 }
 
@@ -153,6 +158,7 @@ impl Journal {
             step_put_off: Notify::new(),
             doubt: Notify::new(),
             taking_place: tokio::sync::Mutex::default(),
+            watching_replay: tokio::sync::Mutex::default(),
             news_reads: NewsReads::default(),
         })
     }
@@ -389,6 +395,10 @@ impl Journal {
 
     pub(crate) fn level_of(&self, step: u64) -> Level {
         self.lock().open.level_of(step)
+    }
+
+    pub(crate) fn is_duplicate(&self, step: u64) -> bool {
+        self.lock().open.is_duplicate(step)
     }
 
     pub(crate) fn is_open(&self, step: u64) -> bool {

@@ -83,7 +83,7 @@ pub(crate) struct Rest {
 /// Where a step stands to which its level has come.
 #[derive(Clone)]
 pub(crate) enum Arrival {
-    /// Nobody knows whether it is in the past.
+    /// Only the rest of the replay shows whether it is in the past.
     InBranch,
     /// The level has yet to reach this step.
     Past {
@@ -107,6 +107,8 @@ struct Step {
     path: StepPath,
     attempt: u32,
     inner: BTreeSet<u64>,
+    /// An earlier step of its level has its name.
+    is_duplicate: bool,
     /// Those of the inner steps of this attempt.
     names: HashSet<StepPath>,
     /// The option for which it can have none.
@@ -125,6 +127,8 @@ struct Step {
     skips: Vec<Entry>,
     /// It has begun in a branch, or in the past.
     is_aside: bool,
+    /// It is new, and in the past.
+    is_added: bool,
     /// It has begun in a branch, after all sequential steps of its level so far had ended.
     is_at_front: bool,
     /// Branches have begun beside its last inner step that seemed sequential. In a replay, further ones may seem so.
@@ -143,6 +147,7 @@ impl Step {
             path,
             attempt,
             inner,
+            is_duplicate: false,
             names,
             takes_none,
             activity,
@@ -153,6 +158,7 @@ impl Step {
             past: None,
             skips: Vec::new(),
             is_aside: false,
+            is_added: false,
             is_at_front: false,
             has_late_branches: false,
             need: Need::Wanted,
@@ -209,15 +215,14 @@ impl OpenSteps {
             );
             return Err(Error::invalid("name", name, &problem));
         }
-        if !outer.names.insert(path.clone()) {
-            let problem =
-                "is used twice in this run; each step and wait needs its own, so number those of a loop";
-            return Err(Error::invalid("name", path.to_string(), problem));
-        }
+        let is_duplicate = !outer.names.insert(path.clone());
         self.last_number += 1;
         outer.inner.insert(self.last_number);
-        self.steps.insert(self.last_number, Step::new(level.step, path.clone(), takes_none).into());
-        self.numbers.insert(path.clone(), self.last_number);
+        let step = Step { is_duplicate, ..Step::new(level.step, path.clone(), takes_none) };
+        self.steps.insert(self.last_number, step.into());
+        if !is_duplicate {
+            self.numbers.insert(path.clone(), self.last_number);
+        }
         self.update(level.step);
         self.working.insert(self.last_number);
         Ok((self.last_number, path))
@@ -240,6 +245,7 @@ impl OpenSteps {
     pub(super) fn finish(&mut self, level: Level) -> Option<StepPath> {
         let step = self.steps.get_mut(&level.step).filter(|step| step.attempt == level.attempt)?;
         step.is_finishing = true;
+        step.past.iter_mut().for_each(Past::excuse_branches);
         let outer = step.path.clone();
         let within: Vec<_> = self.numbers.keys().filter(|path| outer.contains(path)).cloned().collect();
         within.iter().filter_map(|path| self.wake(path)).for_each(|signal| signal.notify_one());
@@ -250,7 +256,9 @@ impl OpenSteps {
     pub(super) fn end(&mut self, number: u64) -> Vec<(u64, StepPath)> {
         let mut ended = self.end_attempt(number);
         let Some(step) = self.steps.remove(&number) else { return ended };
-        self.numbers.remove(&step.path);
+        if !step.is_duplicate {
+            self.numbers.remove(&step.path);
+        }
         self.update(number);
         if let Some(outer) = self.steps.get_mut(&step.outer) {
             outer.inner.remove(&number);
@@ -338,6 +346,18 @@ impl OpenSteps {
         Some(past.get_or_insert_with(|| entries.past_of(path)))
     }
 
+    /// Returns a stored step that the level within a step, or within the job, has yet to come to.
+    pub(super) fn missing_within(&mut self, number: u64, entries: &Entries) -> Option<StepPath> {
+        let Step { past, path, names, .. } = &mut **self.steps.get_mut(&number)?;
+        past.get_or_insert_with(|| entries.past_of(path)).missing(|step| names.contains(step)).cloned()
+    }
+
+    /// Records that a step which has seemed to be present is in the past.
+    pub(super) fn put_in_past(&mut self, number: u64, entries: &Entries) {
+        self.steps.entry(number).and_modify(|step| (step.is_aside, step.is_added) = (true, true));
+        self.past_around(number, entries).into_iter().for_each(Past::stall);
+    }
+
     pub(super) fn skips_within(&mut self, number: u64) -> Option<&mut Vec<Entry>> {
         Some(&mut self.steps.get_mut(&number)?.skips)
     }
@@ -370,7 +390,11 @@ impl OpenSteps {
             outer.has_late_branches = is_in_branch && (outer.has_late_branches || is_late);
             is_in_branch && is_present && !outer.has_late_branches
         });
-        self.steps.entry(number).and_modify(|step| step.is_at_front = is_at_front);
+        let is_added =
+            matches!(arrival, Arrival::Past { .. }) && !entries.has(&path) && !entries.has_inner_steps(&path);
+        self.steps
+            .entry(number)
+            .and_modify(|step| (step.is_at_front, step.is_added) = (is_at_front, is_added));
         for number in first.into_iter().chain([number]) {
             self.steps.entry(number).and_modify(|step| step.is_aside = !matches!(arrival, Arrival::Present));
         }
@@ -380,6 +404,11 @@ impl OpenSteps {
     /// Returns the levels for which an entry of this step does not count as the newest.
     pub(super) fn aside(&self, path: &StepPath) -> Aside {
         Aside::of_levels(self.chain(path).map(|step| step.is_some_and(|step| step.is_aside)))
+    }
+
+    /// Returns those of them at which the step is new in the past.
+    pub(super) fn added(&self, path: &StepPath) -> Aside {
+        Aside::of_levels(self.chain(path).map(|step| step.is_some_and(|step| step.is_added)))
     }
 
     /// Returns what is stored with a wait that begins at this time, if it is at the front of any level.
@@ -439,6 +468,10 @@ impl OpenSteps {
 
     pub(super) fn is_open(&self, number: u64) -> bool {
         self.steps.contains_key(&number)
+    }
+
+    pub(super) fn is_duplicate(&self, number: u64) -> bool {
+        self.steps.get(&number).is_some_and(|step| step.is_duplicate)
     }
 
     pub(super) fn number_of(&self, path: &StepPath) -> Option<u64> {
@@ -585,10 +618,15 @@ mod tests {
         let mut open = OpenSteps::default();
         let (outer, _) = open.begin(Level::default(), "agent", None).unwrap();
         let first = open.level_of(outer);
-        assert!(open.begin(first, "ask", None).is_ok() && open.begin(first, "ask", None).is_err());
+        let is_duplicate = |open: &mut OpenSteps, level, name| {
+            let (number, _) = open.begin(level, name, None).unwrap();
+            open.is_duplicate(number)
+        };
+        assert!(!is_duplicate(&mut open, first, "ask") && is_duplicate(&mut open, first, "ask"));
         open.end_attempt(outer);
         assert!(open.begin(first, "late", None).is_err());
-        assert!(open.begin(open.level_of(outer), "ask", None).is_ok());
-        assert!(open.begin(Level::default(), "agent", None).is_err());
+        let second = open.level_of(outer);
+        assert!(!is_duplicate(&mut open, second, "ask"));
+        assert!(is_duplicate(&mut open, Level::default(), "agent"));
     }
 }

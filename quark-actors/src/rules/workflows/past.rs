@@ -1,7 +1,7 @@
 //! Which steps of a run are *in the past*. No I/O, clocks or locks.
 //!
 //! 1. **A step is in the past while its level has not reached the newest step that was stored before.** Only a level without other
-//!    branches can tell.
+//!    branches can tell at once.
 //! 2. **A step that has begun in the past, or in a branch, is never the newest.** Its entries say so, or a crash would turn the past into
 //!    the present. Neither is a step that is cancelled or skipped, nor any that precedes an operator's order to skip.
 //! 3. **The past also ends at a step that is to begin again**, because the steps behind it have followed from an outcome that is gone.
@@ -9,6 +9,9 @@
 //!    what was skipped behind the last stored step is the future.
 //! 5. **A wait in a branch prolongs the past** if it has begun [at the front](Front). That part ends at the first step that had not ended
 //!    by then, because such a step may win a race before a replay comes to the wait.
+//! 6. **The steps that branches have stored after the newest step are due too**, in any order. A new step is in the past if the replay
+//!    stands still while one of them is left.
+//! 7. **A branch that is cut short need not get as far as before.** Nobody knows which steps belong to it, so that excuses all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,6 +77,10 @@ pub(super) struct Trail {
     reopened: BTreeMap<StepPath, (usize, Aside)>,
     /// The same for the waits in branches that have begun at the front.
     fronts: BTreeMap<StepPath, (usize, Front)>,
+    /// For each step that was cancelled or is to begin again, the position of the last such entry.
+    forks: BTreeMap<StepPath, usize>,
+    /// The steps that were new in the past. The code before a deploy lacks them, so they are not due after a rollback.
+    added: BTreeSet<StepPath>,
     last: usize,
     /// The position of an operator's order to skip.
     skipped: usize,
@@ -87,7 +94,19 @@ impl Trail {
 
     pub(super) fn reopen(&mut self, step: StepPath, aside: Aside) {
         self.last += 1;
-        self.reopened.insert(step, (self.last, aside));
+        self.reopened.insert(step.clone(), (self.last, aside));
+        self.fork(step);
+    }
+
+    /// Records that later runs may pass this step in another way than earlier ones.
+    pub(super) fn fork(&mut self, step: StepPath) {
+        self.forks.insert(step, self.last);
+    }
+
+    /// Takes the levels at which this step, or the one around it, was new in the past.
+    pub(super) fn add_in_past(&mut self, step: &StepPath, levels: Aside) {
+        let chain = step.with_outer_paths().zip(0..u64::BITS as usize);
+        self.added.extend(chain.filter(|(_, depth)| !levels.counts_at(*depth)).map(|(step, _)| step));
     }
 
     /// Follows the [work](Self::work) with which a wait has begun.
@@ -101,6 +120,11 @@ impl Trail {
 
     pub(super) fn position(&self, step: &StepPath) -> Option<usize> {
         Some(self.worked.get(step)?.0)
+    }
+
+    /// Returns true if an operator's order to skip has followed the last entry of a step.
+    pub(super) fn was_forced(&self, step: &StepPath) -> bool {
+        self.position(step).is_some_and(|position| position <= self.skipped)
     }
 
     /// Returns true for a step that runs have worked on as the present one of its level.
@@ -136,7 +160,13 @@ impl Trail {
             Branches { wait, open: later.filter(was_open).collect() }
         });
         let reopened = counting(&self.reopened, position).into_iter().map(|(_, step)| step).collect();
-        Past { newest, branches, reopened, ..Past::default() }
+        let forks = self.forks.range(outer..).take_while(|(path, _)| outer.contains(path));
+        let after = forks.map(|(_, position)| *position).fold(position, usize::max);
+        let mut due: Vec<_> = of_level(&self.worked, outer, after, &is_marked).collect();
+        due.sort_by_key(|(position, ..)| std::cmp::Reverse(*position));
+        let due =
+            due.into_iter().map(|(_, step, _)| step).filter(|step| !self.added.contains(step)).collect();
+        Past { newest, branches, reopened, due, ..Past::default() }
     }
 }
 
@@ -171,6 +201,10 @@ pub(super) struct Past {
     newest: Option<StepPath>,
     branches: Option<Branches>,
     reopened: Vec<StepPath>,
+    /// The steps that branches have stored after the newest, the oldest last. The level may have come to some of them.
+    due: Vec<StepPath>,
+    /// The replay has stood still before those, so it comes to them only after its sequential steps.
+    has_stalled: bool,
     /// The steps whose stored errors its code has got in the past.
     errors: Vec<StepPath>,
     /// It has come to no stored step since the last of those.
@@ -188,7 +222,8 @@ impl Past {
     /// The same for a step to which the level has come.
     pub(super) fn reach(&mut self, step: &StepPath) -> Option<StepPath> {
         if self.ahead_of(step).is_none() {
-            *self = Self::default();
+            let (due, has_stalled) = (std::mem::take(&mut self.due), self.has_stalled);
+            *self = Self { due, has_stalled, ..Self::default() };
         }
         self.newest.take_if(|newest| newest == step);
         self.branches.take_if(|branches| branches.wait == *step);
@@ -197,6 +232,31 @@ impl Past {
 
     pub(super) fn newest(&self) -> Option<&StepPath> {
         self.newest.as_ref().or(self.branches.as_ref().map(|branches| &branches.wait))
+    }
+
+    /// Returns a stored step that the level has yet to come to.
+    pub(super) fn missing(&mut self, has_come_to: impl Fn(&StepPath) -> bool) -> Option<&StepPath> {
+        while self.due.pop_if(|step| has_come_to(step)).is_some() {}
+        self.newest().or(self.due.last())
+    }
+
+    /// Expects no further step of a branch. What happens before the newest sequential step concerns earlier branches.
+    pub(super) fn excuse_branches(&mut self) {
+        if self.newest.is_none() {
+            self.due.clear();
+        }
+    }
+
+    pub(super) fn has_due_branches(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(super) fn stall(&mut self) {
+        self.has_stalled = true;
+    }
+
+    pub(super) fn has_stalled(&self) -> bool {
+        self.has_stalled
     }
 
     pub(super) fn give_error(&mut self, step: StepPath) {
@@ -273,6 +333,29 @@ mod tests {
                 ["a", "until 4", "new"]
             );
         }
+    }
+
+    fn missing(trail: &Trail, reached: &[&str]) -> Option<String> {
+        let mut past = trail.past_of(&StepPath::default(), |_| false, |_| None);
+        reached.iter().for_each(|step| drop(past.reach(&path(step))));
+        past.missing(|step| reached.contains(&step.name())).map(ToString::to_string)
+    }
+
+    #[test]
+    fn only_the_steps_of_branches_after_the_newest_sequential_one_are_due() {
+        let trail = trail_of(&[("early", 1), ("a", 0), ("left", 1), ("right/inner", 1)]);
+        assert_eq!(missing(&trail, &[]).as_deref(), Some("a"));
+        assert_eq!(missing(&trail, &["a", "right"]).as_deref(), Some("left"));
+        assert_eq!(missing(&trail, &["a", "right", "left"]), None);
+    }
+
+    #[test]
+    fn a_cancellation_excuses_the_steps_of_branches_before_it() {
+        let mut trail = trail_of(&[("loser", 1)]);
+        trail.fork(path("cancelled"));
+        trail.work(path("later"), Aside::of(1));
+        assert_eq!(missing(&trail, &[]).as_deref(), Some("later"));
+        assert_eq!(missing(&trail, &["later"]), None);
     }
 
     #[test]

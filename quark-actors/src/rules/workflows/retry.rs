@@ -62,7 +62,8 @@ impl<'a> Retrial<'a> {
         let followed = self.failed().filter(|path| {
             let outer = path.outer_paths().last().unwrap_or_default();
             let past = pasts.entry(outer).or_insert_with_key(|outer| self.entries.past_of(outer));
-            past.ahead_of(path).is_some() && self.entries.mark(path).is_none()
+            let was_handled = self.entries.get(path, EntryKind::Handled).is_some();
+            (was_handled || past.ahead_of(path).is_some()) && self.entries.mark(path).is_none()
         });
         marks.extend(followed.map(|path| self.entries.marked(&path, Mark::Resumed)));
         marks

@@ -78,8 +78,6 @@ pub(super) struct Way {
     thread: Option<ThreadId>,
     /// Another one has done so too.
     has_branches: bool,
-    /// The number of stored steps that it had passed when it first added one in the past.
-    added_at: Option<usize>,
     /// It has let a step run in the past on purpose, so the steps behind that are not skipped while it waits there.
     catches_up: bool,
     /// The number of stored steps that it had passed at a look, and when that was first seen.
@@ -106,11 +104,6 @@ impl Way {
         }
     }
 
-    /// Records a new step in the past. Returns true unless it belongs to the first row of such steps.
-    pub(super) fn add_in_past(&mut self) -> bool {
-        *self.added_at.get_or_insert(self.passed) != self.passed
-    }
-
     pub(super) fn set_catching_up(&mut self, catches_up: bool) {
         self.catches_up = catches_up;
     }
@@ -134,6 +127,11 @@ impl Way {
 
     pub(super) fn end_step(&mut self, step: u64) {
         self.replayed.remove(&step);
+    }
+
+    /// Returns true while a stored outcome is on its way to the job's code.
+    pub(super) fn is_giving_outcome(&self) -> bool {
+        !self.replayed.is_empty()
     }
 
     pub(super) fn position(&self) -> ReplayPosition {

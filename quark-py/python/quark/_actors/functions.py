@@ -64,7 +64,7 @@ class Member(NamedTuple):
 
     @property
     def is_strict(self) -> bool:
-        return any(getattr(layer, "_quark_is_strict", False) for layer in self.layers())
+        return all(getattr(layer, "_quark_is_strict", True) for layer in self.layers())
 
     @property
     def job_timeout(self) -> Any:

@@ -41,10 +41,10 @@ def interleaved(method: Function) -> Function:
 @overload
 def job(method: Function) -> Function: ...
 @overload
-def job(method: None = None, *, timeout: Optional[Seconds] = None, strict: bool = False) -> Callable[[Function], Function]: ...
+def job(method: None = None, *, timeout: Optional[Seconds] = None, strict: bool = True) -> Callable[[Function], Function]: ...
 
 
-def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None, strict: bool = False) -> Any:
+def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None, strict: bool = True) -> Any:
     """Makes a method a job: long work that survives crashes. It is started with ``enqueue`` or :func:`start`, or by a call.
 
     It runs beside the turns of its actor and takes turns, like an :func:`interleaved` method. After a crash, a move or a
@@ -52,7 +52,7 @@ def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None,
     ``self.turn(last=True)``. The jobs of one actor run one at a time, in order.
 
     With ``@quark.job(timeout=…)``, it is cancelled if it has not ended that long after its first run has begun. With
-    ``strict=True``, it is held before it runs a new step or wait :meth:`in the past <Step.if_past>`.
+    ``strict=False``, it runs a new step or wait :meth:`in the past <Step.if_past>`, for which it is otherwise held.
     """
     if not isinstance(strict, bool):
         raise TypeError(f"strict={strict!r}: must be bool, not {type(strict).__name__}")

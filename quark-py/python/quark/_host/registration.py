@@ -115,7 +115,7 @@ def _native_actor(
     policy = runner.retry_policy = _retry_policy(kind)
     options["retry_policy"] = policy
     options["jobs"] = [job.name for job in jobs]
-    options["strict_jobs"] = [job.name for job in jobs if job.member.is_strict]
+    options["lenient_jobs"] = [job.name for job in jobs if not job.member.is_strict]
     options["job_timeouts"] = [(job.name, job.member.job_timeout) for job in jobs if job.member.job_timeout]
     for name, *_ in crons:
         try:

@@ -34,7 +34,7 @@ class Options(NamedTuple):
     timeout: Optional[Seconds] = None
     keep_jobs: Optional[Seconds] = None
     on_failure: Any = None
-    strict: bool = False
+    strict: bool = True
     attempt_timeout: Optional[Seconds] = None
     grace: Optional[Seconds] = None
     if_interrupted: str = "repeat"

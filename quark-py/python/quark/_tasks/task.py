@@ -376,7 +376,7 @@ def task(
     timeout: Optional[Seconds] = None,
     keep_jobs: Optional[Seconds] = None,
     on_failure: "Optional[Task[..., Any]]" = None,
-    strict: bool = False,
+    strict: bool = True,
     attempt_timeout: Optional[Seconds] = None,
     grace: Optional[Seconds] = None,
     if_interrupted: Literal["repeat", "fail"] = "repeat",
@@ -399,7 +399,7 @@ def task(function: Any = ..., /, **options: Any) -> Any:
         keep_jobs: How long a job is remembered after its end; 72 hours by default. One that has failed or timed out
             stays until it is retried or dismissed.
         on_failure: A task that is started with the job's id and error when that fails, is refused or times out.
-        strict: The job is held before it runs a new step or wait :meth:`in the past <Step.if_past>`.
+        strict: A job is held if its replay leaves its stored steps. Turn it off if data that change name the steps.
         attempt_timeout: Limits each run, without its durable waits. The retry policy then applies.
         grace: The time from telling its code to stop to giving it up: by default 2 s in a pool of processes, and five
             minutes on a thread. If it is set, it also prolongs a worker's stop.

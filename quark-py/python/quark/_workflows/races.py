@@ -209,7 +209,6 @@ def race(name: str, /, *branches: Union[Step[_Given], Wait[_Given], Race[Any]]) 
 
 
 def _problem_of(branches: Sequence[object]) -> Optional[str]:
-    names = set()
     for given in branches:
         if inspect.iscoroutine(given):
             function = given.__name__
@@ -222,9 +221,6 @@ def _problem_of(branches: Sequence[object]) -> Optional[str]:
                 f"{shortened(given)} is no branch; pass each quark.step(…), quark.sleep(…) or quark.until(…) as an "
                 "argument, without await, blocking() or create_task"
             )
-        if given._plan.name in names:
-            return f"has two branches named {given._plan.name!r}; the name tells which one has won"
         if given._plan.if_past is not None:
             return f"the branch {given._plan.name!r} has if_past; give that to the race"
-        names.add(given._plan.name)
-    return None if names else "needs at least one branch, such as quark.until('stop')"
+    return None if branches else "needs at least one branch, such as quark.until('stop')"

@@ -173,8 +173,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
 
     def if_past(self, choice: Literal["skip", "run"]) -> "Self":
         """Says what it does if it is new, and the job has not yet come to the newest step that it has stored, as in the
-        old rounds of a loop. ``"skip"`` stores None as its result, and holds the job in a branch. ``"run"`` runs it,
-        also in a strict job.
+        old rounds of a loop. ``"skip"`` stores None as its result, and holds the job in a branch. ``"run"`` runs it.
+        Without either, the job is held.
         """
         self._check_is_new()
         if choice not in ("skip", "run"):

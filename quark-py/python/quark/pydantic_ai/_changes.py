@@ -14,7 +14,7 @@ from pydantic_ai import ModelRetry, RunContext, ToolCallPart, ToolsetTool, UserE
 from .._actors.retries import Retry
 from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
-from .._workflows.steps import step
+from .._workflows.steps import hold
 from .._values.messages import shortened
 from ._names import current_names
 from ._rounds import current_rounds
@@ -50,7 +50,7 @@ class Changes:
         # A prompt may differ, as one with the time does. But if its old text turns up in a later run, the runs have shifted.
         if self._displaced and (name := self._displaced.get(prompt_digest(context))):
             problem = f"{name!r} was stored for the prompt of this run, but an earlier run has taken it"
-            await self.fail(f"{problem}: runs of an agent are counted, so a new one needs a quark.step of its own")
+            await self.hold(f"{problem}: runs of an agent are counted, so a new one needs a quark.step of its own")
         await self.check_has_not_ended("ask the model again")
 
     async def check_has_not_ended(self, deed: str) -> None:
@@ -59,7 +59,7 @@ class Changes:
         if present.has_response and not present.has_worked:
             await present.recall()
             if not present.is_over and (skipped := await present.skipped_later_waits()):
-                await self.fail_for_skipped(skipped, deed)
+                await self.hold_for_skipped(skipped, deed)
 
     async def compare(self, name: str, note: Dict[str, Any], result: Any, context: RunContext[Any]) -> None:
         """Compares the note of a stored response with the one that it would get now."""
@@ -72,11 +72,11 @@ class Changes:
                 continue
             called = f"{name!r} has called the tool {shortened(call.tool_name)}"
             if was_taken:
-                await self.fail(f"{called}, which is gone or no longer takes those arguments")
+                await self.hold(f"{called}, which is gone or no longer takes those arguments")
             if context.tools[call.tool_name].kind != "output":
                 self._rejected.append(_key(call, context))
             elif KINDS not in note:  # Otherwise the rejection is a step.
-                await self.fail(f"{called} with an output that was rejected, and would now be taken")
+                await self.hold(f"{called} with an output that was rejected, and would now be taken")
         await self._restore_kinds(name, note.get(KINDS, {}), _tools(context))
 
     async def _restore_kinds(self, name: str, kinds: Dict[str, Any], tools: Dict[str, ToolsetTool[Any]]) -> None:
@@ -85,7 +85,7 @@ class Changes:
             if (tool := tools.get(tool_name)) is None or tool.tool_def.kind == kind:
                 continue
             if kind == "output" or tool.tool_def.kind in ("output", "external"):
-                await self.fail(f"{name!r} has called the tool {shortened(tool_name)}, whose kind was {kind} and is {tool.tool_def.kind}")
+                await self.hold(f"{name!r} has called the tool {shortened(tool_name)}, whose kind was {kind} and is {tool.tool_def.kind}")
             if tool.tool_def.kind == "unapproved":
                 current_rounds().of(self._agent).newly_guarded.add(tool_name)
             tools[tool_name] = dataclasses.replace(tool, tool_def=dataclasses.replace(tool.tool_def, kind=kind))
@@ -94,17 +94,12 @@ class Changes:
         if _key(call, context) in self._rejected:
             raise ModelRetry("The tool has not run, because it was unknown or took other arguments. You may call it again.")
 
-    async def fail_for_skipped(self, waits: List[str], deed: str) -> None:
-        await self.fail(f"the agent {self._agent!r} would {deed} without coming to {waits[0]!r}, which the job has stored at this point")
+    async def hold_for_skipped(self, waits: List[str], deed: str) -> None:
+        await self.hold(f"the agent {self._agent!r} would {deed} without coming to {waits[0]!r}, which the job has stored at this point")
 
-    async def fail(self, problem: str) -> None:
-        """As the failure of a step, this ends the job at once, and `quark jobs retry` forgets it."""
-
-        async def fail() -> None:
-            raise UserError(f"{problem}; let the program fit the job again, and use `quark jobs retry`")
-
+    async def hold(self, problem: str) -> None:
         current_rounds().of(self._agent).is_off_course = True
-        await step(current_names().next(self._agent, "changed"), fail).retry(Retry(attempts=1))
+        await hold(current_level("QuarkDurability"), f"{problem}; roll back or fix the code")
 
 
 _of_levels: "weakref.WeakKeyDictionary[Level, Dict[str, Changes]]" = weakref.WeakKeyDictionary()

@@ -159,7 +159,7 @@ class _Decisions:
     async def check_has_not_begun(self, call: ToolCallPart) -> None:
         """Keeps the model from being told that a tool is unknown whose call has run, as after an approval."""
         if begun := self._round.tool_step(self._context, call.tool_call_id):
-            await changes_of(self._agent).fail(f"{begun.name!r} has begun, but its tool is gone")
+            await changes_of(self._agent).hold(f"{begun.name!r} has begun, but its tool is gone")
 
     async def validate(
         self, call: ToolCallPart, is_approved: bool, metadata: Any, validate: Callable[[], Awaitable[Any]]
@@ -232,7 +232,7 @@ class _Decisions:
         if skipped and not self._round.has_decisions:
             return ApprovalRequired()  # This takes the handlers back to their waits.
         if skipped:
-            await changes_of(self._agent).fail_for_skipped(skipped, f"run the tool {shortened(call.tool_name)}")
+            await changes_of(self._agent).hold_for_skipped(skipped, f"run the tool {shortened(call.tool_name)}")
         is_stopped = not gate.has_reached_tool and (self._is_step(call) or isinstance(outcome, stops.DEFERRALS))
         if is_stopped and not isinstance(outcome, ToolRetriesExceeded):
             await self._round.store(name, stops.dump_stop(outcome), gate.steps)
@@ -259,7 +259,7 @@ class _Decisions:
                 return outcome
         self._uncount_failure(validated.call)
         if not begun.has_ended:
-            await changes_of(self._agent).fail(f"{begun.name!r} has begun, but a hook or a toolset now stops the call")
+            await changes_of(self._agent).hold(f"{begun.name!r} has begun, but a hook or a toolset now stops the call")
         return await self._stored_result(validated, begun)
 
     async def _stored_result(self, validated: ValidatedToolCall[Any], begun: ToolStep) -> Any:
@@ -339,7 +339,7 @@ class _Decisions:
         # A handler that finds the verdict in the state needs no wait for it.
         is_checked = approved and not self._round.is_over and not gate.has_read_state
         if is_checked and (skipped := await self._round.skipped_waits(approved, ids, gate.steps)):
-            await changes_of(self._agent).fail_for_skipped(skipped, f"approve the call {shortened(approved[0])}")
+            await changes_of(self._agent).hold_for_skipped(skipped, f"approve the call {shortened(approved[0])}")
         verdicts = {one: stops.dump_verdict(verdict) for one, verdict in results.approvals.items()}
         await self._round.store(name, {"verdicts": verdicts}, gate.steps)
 
@@ -385,7 +385,7 @@ class _Decisions:
             return ValidatedToolCall(call, tool, context, args_valid=False, validation_error=stop)
         repaired = live.validated_args if live else None
         if repaired is None and not is_taken(call, self._context):
-            await changes_of(self._agent).fail(f"the tool {shortened(call.tool_name)} no longer takes a stored call")
+            await changes_of(self._agent).hold(f"the tool {shortened(call.tool_name)} no longer takes a stored call")
         arguments = arguments_of(call, self._context) if repaired is None else repaired
         return ValidatedToolCall(call, tool, context, args_valid=True, validated_args=arguments, deferral=stop)
 

@@ -109,6 +109,8 @@ class QuarkDurability(DurabilityWithAnyModel[AgentDepsT]):
         # Each event for a handler is a step, so the results of parallel tools must come in one order in each run of the job.
         mode = ToolManager(FunctionToolset[AgentDepsT]()).get_parallel_execution_mode()
         mode = "parallel_ordered_events" if self._has_handler and mode == "parallel" else mode
+        # The stored decisions say which steps a replay of the agent may leave out.
+        current_level("QuarkDurability").steps.excuse_branches()
         number = await number_of_run(self.name, ctx)
         with current_names().run_of(self.name, number), replay_scope(), ToolManager.parallel_execution_mode(mode):
             current_rounds().begin(self.name)
@@ -163,7 +165,7 @@ class QuarkDurability(DurabilityWithAnyModel[AgentDepsT]):
         if not needs_steps():
             return None
         origin = last_in_branch.get()  # The name of this step depends on the order of the branches.
-        began: datetime = await step(self._name_for("start"), now)
+        began: datetime = await step(self._name_for("start"), now).if_past("run")
         last_in_branch.set(origin)
         return began
 

@@ -138,7 +138,7 @@ class Recorder(AbstractCapability[Any]):
         async def store() -> bool:
             return await self._store(messages, change)
 
-        return await step(current_names().next("history", name), store)
+        return await step(current_names().next("history", name), store).if_past("run")
 
 
 def _as_message(call: ToolCallPart, value: Any) -> ModelMessage:

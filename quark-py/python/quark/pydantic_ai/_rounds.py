@@ -43,7 +43,7 @@ class Round:
         self.has_decisions = True
         #: The tools that need an approval by their present definition, and did not when the response was given.
         self.newly_guarded: set[str] = set()
-        #: Whether the program no longer fits what is stored, so that the job must fail before it does anything new.
+        #: Whether the program no longer fits what is stored, so that the job is held before it does anything new.
         self.is_off_course = False
         self._calls = ParallelCalls()
 
@@ -189,7 +189,7 @@ async def _as_step(name: str, decision: dict[str, Any]) -> dict[str, Any]:
     async def decide() -> dict[str, Any]:
         return decision
 
-    return await step(name, decide)
+    return await step(name, decide).if_past("run")
 
 
 class Rounds:

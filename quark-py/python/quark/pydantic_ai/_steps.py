@@ -170,7 +170,7 @@ class _AsStep(_Bound):
         if call is not None and note and note.get(_UNLOGGED):
             with contextlib.suppress(StepFailed):
                 response: Any = getattr(result, "response", result)
-                await step(current_names().next(self._agent, "log"), call.append_whole, response)
+                await step(current_names().next(self._agent, "log"), call.append_whole, response).if_past("run")
         return result
 
     async def _step(self, name: str, params: Any, call: Optional[ModelCall], options: Options) -> Tuple[Any, bool]:
@@ -212,6 +212,8 @@ class _AsStep(_Bound):
             return {**stored, NOTE: {**note_on(result, context_of(params)), **unlogged, **origin}}
 
         planned = step(name, attempt).retry(failures.policy)
+        if not (self._is_request or self._is_tool):
+            planned.if_past("run")  # A deploy may add handlers, toolsets and hooks to a run that has begun.
         if options.timeout is not None:
             planned.timeout(options.timeout)
         if options.limit is not None:

@@ -1,13 +1,16 @@
 //! How a run follows what earlier runs have stored: its [past](crate::rules::workflows::past) and its [`Way`](super::Way).
 
+use std::time::Duration;
+
 use quark_core::Error;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Inner, Journal};
 use crate::rules::workflows::entries::{Entry, EntryKind, Mark};
 use crate::rules::workflows::open_steps::{Arrival, Level};
+use crate::rules::workflows::past::Past;
 use crate::rules::workflows::path::StepPath;
-use crate::rules::workflows::way::{Cancellation, LOOK, ReplayPosition};
+use crate::rules::workflows::way::{CATCHING_UP, Cancellation, LOOK, ReplayPosition};
 
 /// The most steps that one run marks as skipped.
 const MAX_SKIPPED: usize = 1_000;
@@ -37,9 +40,58 @@ impl Journal {
         open.past_around(step, entries).is_some_and(|past| past.ahead_of(path).is_some())
     }
 
-    /// See [`Way::add_in_past`](super::Way::add_in_past).
-    pub(crate) fn add_in_past(&self) -> bool {
-        self.lock().way.add_in_past()
+    /// Returns true if the level of a step has yet to come to steps that its branches have stored.
+    pub(crate) fn has_due_branches(&self, step: u64) -> bool {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.past_around(step, entries).is_some_and(|past| past.has_due_branches())
+    }
+
+    /// Returns a stored step that a level has yet to come to. With a verdict, it need not.
+    pub(crate) fn missing(&self, level: u64) -> Option<StepPath> {
+        let Inner { open, entries, verdict, .. } = &mut *self.lock();
+        open.missing_within(level, entries).filter(|_| !verdict.is_given())
+    }
+
+    /// Waits until a level has come to its stored steps, or until the replay stands still. Returns a step that is then left.
+    ///
+    /// Code outside of steps may be slow, so the host is asked. If that cannot tell, `patience` limits the time without progress.
+    pub(crate) async fn outwait_branches(&self, level: u64, patience: Duration) -> Option<StepPath> {
+        let _first = self.watching_replay.lock().await;
+        let (mut passed, mut since) = (self.passed(), Instant::now());
+        loop {
+            self.missing(level)?;
+            let is_still = since.elapsed() >= CATCHING_UP;
+            let is_stuck = is_still && timeout(patience, self.is_idle_in_replay()).await.unwrap_or(false);
+            if passed != self.passed() {
+                (passed, since) = (self.passed(), Instant::now());
+            } else if is_stuck || since.elapsed() >= patience {
+                return self.missing(level);
+            }
+            sleep(if is_still { CATCHING_UP / 20 } else { LOOK }).await;
+        }
+    }
+
+    async fn is_idle_in_replay(&self) -> bool {
+        let is_on_its_way = self.lock().way.is_giving_outcome() || self.held_up_at().is_some();
+        !is_on_its_way && self.idleness.live_code().await.is_none()
+    }
+
+    /// Returns true if a sequential step of the level has waited in vain for that.
+    pub(crate) fn has_stalled(&self, level: u64) -> bool {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.past_within(level, entries).is_some_and(|past| past.has_stalled())
+    }
+
+    /// See [`OpenSteps::put_in_past`](super::OpenSteps::put_in_past).
+    pub(crate) fn put_in_past(&self, step: u64) {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.put_in_past(step, entries);
+    }
+
+    /// Expects none of the steps any more that the branches of a level have stored last.
+    pub(crate) fn excuse_branches(&self, level: Level) {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.past_within(level.step(), entries).into_iter().for_each(Past::excuse_branches);
     }
 
     /// Records whether a step runs in the past on purpose.
@@ -77,14 +129,10 @@ impl Journal {
         error: Option<&Error>,
         is_strict: bool,
     ) -> Option<String> {
-        let Inner { open, entries, verdict, .. } = &mut *self.lock();
-        if verdict.is_given() || !is_strict && open.skips_within(step)?.is_empty() {
-            return None;
-        }
-        let newest = open.past_within(step, entries)?.newest()?;
+        let missing = self.missing(step).filter(|_| is_strict || self.skips(step, |all| !all.is_empty()))?;
         let ending = error.map_or("return".to_owned(), |error| format!("end with {}", error.message()));
         Some(format!(
-            "it has gone on to \"{newest}\" before; restore that name or, if it is meant to end earlier, use `quark jobs retry --force`. It would {ending}"
+            "its code ends before the stored step \"{missing}\". Roll back or fix the code, or let it end with `quark jobs retry --force`. It would {ending}"
         ))
     }
 
@@ -93,6 +141,7 @@ impl Journal {
     /// Records that the job's code has cancelled a step. A run that leaves holds outcomes back, so a timeout of its code says
     /// nothing then.
     pub(crate) fn cancel_step(&self, cancellation: Cancellation) {
+        self.excuse_branches(cancellation.level);
         if !self.is_leaving() {
             self.change(|inner| inner.way.cancel(cancellation));
             self.step_cancelled.notify_one();
@@ -236,7 +285,7 @@ impl Journal {
             && self.ahead(|_| true).is_some()
             && self.lock().way.is_replaying(Instant::now())
         {
-            tokio::time::sleep(LOOK).await;
+            sleep(LOOK).await;
         }
     }
 }
