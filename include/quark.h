@@ -1610,7 +1610,7 @@ quark_status_t quark_step_add_limit(quark_step_t *step,
                                     uint32_t cost);
 
 /**
- * Gives a step `__FILE__` and `__LINE__`, for the warning about a job that waits after a turn or a call outside of steps.
+ * Gives a step `__FILE__` and `__LINE__`, for the warning about a job that waits after a turn outside of steps.
  */
 quark_status_t quark_step_set_place(quark_step_t *step,
                                     const char *file,

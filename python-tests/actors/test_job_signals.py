@@ -162,17 +162,6 @@ async def test_a_key_keeps_a_repeated_signal_from_the_next_job_of_an_id(quark_cl
             await line.asignal("review", "other", idempotency_key="first")
 
 
-async def test_a_signal_that_a_replay_would_repeat_causes_a_warning(quark_cluster, caplog):
-    @quark.task
-    async def signals_voter() -> None:
-        await signals_gate.using(id=1).asignal("vote")
-        await quark.sleep("night", 3600)
-
-    async with quark_cluster.silo("a", tasks=[signals_voter]):
-        await signals_voter.astart()
-        await until("the warning", lambda: "sends the signal 'vote'" in caplog.text)
-
-
 @pytest.mark.parametrize("cancels", [True, False])
 async def test_the_loser_of_a_race_leaves_its_signal_to_the_next_round(quark_cluster, each_store, cancels):
     async def either() -> list:

@@ -433,36 +433,6 @@ async def test_cron_works_above_and_below_the_decorator(quark_cluster, store):
     assert sorted(runs) == ["above", "above", "below", "below"]
 
 
-async def test_a_start_before_a_wait_is_warned_of_and_as_a_step_it_happens_once(caplog):
-    runs = []
-
-    @quark.task
-    def mail(to: str) -> str:
-        runs.append(to)
-        return to
-
-    @quark.task
-    async def careless() -> None:
-        await mail.astart("again")
-        await quark.sleep("pause", 1)
-
-    @quark.task
-    async def careful() -> str:
-        job = await quark.step("mail", mail.astart, "once")
-        await quark.sleep("pause", 1)
-        return job.id
-
-    async with Cluster(restart_jobs=True) as cluster, cluster.silo("a", tasks=[mail, careless, careful]):
-        _, job = await careless.astart(), await careful.astart()
-        await cluster.settle()
-        await cluster.advance(2)
-        await cluster.settle()
-        assert await mail.ajob(await job.result(LIMIT)).result(LIMIT) == "once"
-    [warning] = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
-    assert "careless starts mail outside of steps at " in warning and "test_tasks.py:" in warning
-    assert runs.count("once") == 1 and runs.count("again") > 1
-
-
 async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quark_cluster):
     @quark.task
     def waits() -> int:

@@ -179,11 +179,12 @@ async def test_the_next_job_of_an_actor_waits_for_one_that_sleeps(quark_cluster,
         await quark_cluster.advance(days=1, minutes=1)
 
 
-async def test_a_wait_after_an_effect_outside_of_steps_is_warned_of_once(quark_cluster, silo, caplog):
+async def test_a_wait_after_a_turn_outside_of_steps_is_warned_of_once(quark_cluster, silo, caplog):
     async def script(self):
-        await quark.step("fine", self.silo.actor(Flow, "b").note, "in a step")
+        await self.silo.actor(Flow, "b").note("recorded")
         await quark.sleep("quiet", DAY)
-        await self.silo.actor(Flow, "b").note("outside")
+        async with self.turn():
+            self.state.notes.append("outside")
         await quark.sleep("loud", DAY)
 
     await start(silo, script)
@@ -191,7 +192,7 @@ async def test_a_wait_after_an_effect_outside_of_steps_is_warned_of_once(quark_c
     await quark_cluster.advance(days=3)
     await until("it is logged", lambda: "outside of steps" in caplog.text)
     [warning] = [record.getMessage() for record in caplog.records if "outside of steps" in record.getMessage()]
-    assert "loud" in warning and f"test_waits.py:{script.__code__.co_firstlineno + 4}" in warning
+    assert "loud" in warning and f"test_waits.py:{script.__code__.co_firstlineno + 5}" in warning
 
 
 async def test_only_keys_outside_of_steps_limit_the_age_of_a_job(quark_cluster, silo):

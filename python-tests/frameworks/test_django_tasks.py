@@ -73,6 +73,29 @@ async def remind(level: int) -> None:
 def note_directly() -> None:
     note("within")
 
+@quark.task
+def onboard() -> int:
+    quark.django.enqueue(note, "alone")
+    with transaction.atomic():
+        jobs = [note.start("committed"), *quark.start_many([note.prepare("one"), note.prepare("other")])]
+        quark.django.signal(twice_paid.using(id=1), "paid")
+        try:
+            with transaction.atomic():
+                note.start("rolled back")
+                raise KeyError
+        except KeyError:
+            pass
+    first = quark.step("ids", lambda: [job.id for job in jobs]).blocking()
+    if (attempt := quark.current_job().attempt) < 3:
+        raise quark.RetryLater(0.01)
+    assert first == [job.id for job in jobs]
+    twice_paid.using(id=1).signal("paid", "last")
+    return attempt
+
+@quark.task
+async def twice_paid() -> list:
+    return [await quark.until(name, signal="paid") for name in ("first", "second")]
+
 def exporter(name: str):
     return quark.task(name=f"export {name}")(lambda: name)
 
@@ -139,6 +162,24 @@ def test_what_is_started_after_the_migration_runs_when_the_first_worker_comes(ap
         )
     assert texts == "outside lazy committed hook 4"
     assert ("PostgreSQL" in worker.text) == is_sqlite, worker.text
+
+
+@both_databases
+def test_a_replay_repeats_nothing_that_a_transaction_has_committed(app, is_sqlite):
+    app.migrate()
+    with app.silo():
+        seen = app.view(
+            """
+            from shop.tasks import Row, note, onboard, twice_paid
+            import quark.admin
+            paid = twice_paid.using(id=1).start()
+            print(onboard.start().result(20), paid.result(20))
+            for job in quark.admin.Admin().jobs("note"):
+                note.job(job.id).result(20)
+            print(*sorted(Row.objects.values_list("text", flat=True)))
+            """
+        )
+    assert seen.splitlines() == ["3 [True, 'last']", "alone committed one other"]
 
 
 KEYS = """

@@ -205,6 +205,12 @@ static void charge(quark_turn_t *turn, quark_error_t **error) {
     quark_bytes_free(reply);
 }
 
+static void poke(quark_turn_t *turn, quark_error_t **error) {
+    quark_bytes_t *reply = NULL;
+    quark_silo_call(quark_turn_silo(turn), "Probe", "card", "run", view_of("[\"add\"]"), 0, &reply, error);
+    quark_bytes_free(reply);
+}
+
 static void follow(void *user_data, quark_turn_t *turn);
 
 /* Follows a copy of the script, which the next attempt needs again. */
@@ -436,6 +442,7 @@ static void follow(void *user_data, quark_turn_t *turn) {
         else if (is(word, "cancel")) quark_turn_cancel_jobs(turn, &error);
         else if (is(word, "post")) send(&(script_t){.rest = strcpy(text, "add")}, turn, "run", "bob", &error);
         else if (is(word, "charge")) charge(turn, &error);
+        else if (is(word, "poke")) poke(turn, &error);
         else if (is(word, "undo")) undo(probe, turn);
         else if (strncmp(word, "send:", 5) == 0) send(script, turn, "run", word + 5, &error);
         else if (strncmp(word, "job:", 4) == 0) send(script, turn, "work", word + 4, &error);

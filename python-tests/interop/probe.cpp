@@ -242,6 +242,7 @@ public:
     /// Follows a word that needs no turn.
     static void follow(const quark::OwnSilo &silo, const quark::Operation &operation, const std::string &word, std::istream &words) {
         if (word == "charge") quark::ActorRef<Probe>(silo, "card").idempotency_key(operation.id()).call(&Probe::run, "add");
+        else if (word == "poke") quark::ActorRef<Probe>(silo, "card").call(&Probe::run, "add");
         else if (word == "fail") throw std::runtime_error("broken");
         else if (word == "fatal") throw Fatal();
         else if (word == "later") operation.attempt() > 3 ? void() : throw quark::RetryLater{10ms};

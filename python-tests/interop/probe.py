@@ -340,6 +340,8 @@ class Async(Base):
                     return
             elif word == "charge":
                 await self._charge()
+            elif word == "poke":
+                await self.silo.actor("Probe", "card").run("add")
             elif word == "save":
                 await self.save()
             else:
@@ -450,6 +452,8 @@ class Def(Base):
                     return
             elif word == "charge":
                 self._charge()
+            elif word == "poke":
+                self.silo.actor("Probe", "card").run("add")
             elif word == "save":
                 self.save()
             else:

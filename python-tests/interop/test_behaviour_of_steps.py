@@ -71,6 +71,15 @@ async def a_step_is_repeated_by_its_own_policy_and_its_failure_or_refusal_is_sto
     assert stage.runs.take() == "1212111"
 
 
+@scenario(attempts=5)
+async def a_call_is_repeated_only_if_no_stored_step_has_followed_it(stage):
+    # Each step has two attempts, and the job four runs.
+    outer, plain = "@step=a=poke,@turn=b=add,first,fail", "@step=c=poke,first,fail"
+    await stage.run(f"job:ann poke poke {outer} {plain} poke later {stage.outcomes}")
+    await stage.outcomes.are("2 2")
+    assert stage.stored("card")["count"] == 2 + 1 + 2 + 4
+
+
 @scenario()
 async def a_name_that_is_used_twice_holds_the_job(stage):
     work = stage.client.actor("Probe", "ann", timeout=LIMIT).work

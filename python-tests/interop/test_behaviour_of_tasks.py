@@ -104,6 +104,14 @@ async def a_task_is_started_with_terms_signalled_and_awaited_by_its_name(stage):
         assert job.id.startswith("answer_plus:a:") and (job.began - job.sent).total_seconds() >= 0.09
 
 
+@scenario(attempts=5)
+async def a_replay_repeats_no_start_and_no_signal(stage):
+    async with worker(stage):
+        await stage.run(f"job:ann @start=a=40 @turn=b=add later {stage.outcomes}")
+        await stage.outcomes.are("42 1")
+        assert len([job async for job in stage.client.jobs(answer_plus, timeout=LIMIT)]) == 1
+
+
 @scenario()
 async def a_job_reads_the_context_that_it_has_inherited(stage):
     @quark.task(retry=quark.Retry(attempts=1))

@@ -12,7 +12,9 @@ use tokio::sync::watch;
 use crate::membership::View;
 use crate::metrics::Metric;
 use crate::requests::handler::BoxFuture;
-use crate::routing::callback_calls::CallProgress;
+use crate::requests::inherited_context::{is_recorded, recall};
+use crate::requests::recorder::Recall;
+use crate::routing::callback_calls::{CallProgress, ResultCallback};
 use crate::routing::explanation::Explanation;
 use crate::routing::exported_metrics::collect_metrics;
 use crate::routing::keyed_calls::{self, KeyedCall};
@@ -80,7 +82,17 @@ impl Caller {
     /// # Errors
     /// Those of any call.
     pub async fn post(&self, envelope: Envelope, timeout: Option<Duration>) -> Result<()> {
-        self.0.notify(Box::new(envelope), timeout).await
+        self.post_boxed(Box::new(envelope), timeout).await
+    }
+
+    async fn post_boxed(&self, envelope: Box<Envelope>, timeout: Option<Duration>) -> Result<()> {
+        match recall("notification", &envelope) {
+            Recall::Unrecorded => self.0.notify(envelope, timeout).await,
+            recall => {
+                let post = async { self.0.notify(envelope, timeout).await.map(|()| Bytes::new()) };
+                Box::pin(recall.or_make(post)).await.map(drop)
+            }
+        }
     }
 
     /// Sends a request and calls `done` with the result, exactly once, on any thread; `done` must neither block nor
@@ -114,9 +126,10 @@ impl Caller {
     /// # }
     /// ```
     pub fn call_many(&self, calls: impl IntoIterator<Item = (usize, Message)>, endings: Arc<dyn Endings>) {
-        let mut calls = calls.into_iter().peekable();
+        let (mut calls, is_recorded) = (calls.into_iter().peekable(), is_recorded());
         while calls.peek().is_some() {
-            let plain = std::iter::from_fn(|| calls.next_if(|(_, message)| message.key.is_none()));
+            let plain =
+                std::iter::from_fn(|| calls.next_if(|(_, message)| message.key.is_none() && !is_recorded));
             self.0.call_many(plain.map(|(key, message)| (key, message.envelope, message.timeout)), &endings);
             if let Some((key, message)) = calls.next() {
                 let endings = endings.clone();
@@ -401,9 +414,22 @@ impl Call {
     /// Sends the call now and passes the result to `done`, under the rules of [`Caller::call_with`].
     pub fn with(self, done: impl FnOnce(Result<Bytes>) + Send + 'static) -> CallHandle {
         let (Message { envelope, timeout, key }, router) = (self.message, &self.caller.0);
-        let progress = match key {
-            None => router.call_with(envelope, timeout, Box::new(done)),
-            Some(key) => KeyedCall::begin(router, *envelope, *key, timeout, Box::new(done)),
+        let recall = recall("call", &envelope);
+        let make = |done: ResultCallback| match key {
+            None => router.call_with(envelope, timeout, done),
+            Some(key) => KeyedCall::begin(router, *envelope, *key, timeout, done),
+        };
+        let progress = match recall {
+            Recall::Unrecorded => make(Box::new(done)),
+            Recall::New(recording) => make(Box::new(|answer| {
+                recording(&answer);
+                done(answer);
+            })),
+            Recall::Known(answer) => {
+                done(answer);
+                CallProgress::Ended
+            }
+            Recall::Held(held) => KeyedCall::held(router, held, Box::new(done)),
         };
         CallHandle { caller: self.caller, progress }
     }
@@ -459,9 +485,16 @@ impl IntoFuture for Call {
 
     fn into_future(self) -> Self::IntoFuture {
         let (Message { envelope, timeout, key }, router) = (self.message, self.caller.0);
-        match key {
-            None => Box::pin(async move { router.call(envelope, timeout).await?.into_result() }),
-            Some(key) => Box::pin(async move { keyed_calls::call(&router, *envelope, *key, timeout).await }),
+        match (recall("call", &envelope), key) {
+            (Recall::Unrecorded, None) => {
+                Box::pin(async move { router.call(envelope, timeout).await?.into_result() })
+            }
+            (recall, None) => {
+                Box::pin(recall.or_make(async move { router.call(envelope, timeout).await?.into_result() }))
+            }
+            (recall, Some(key)) => Box::pin(
+                recall.or_make(async move { keyed_calls::call(&router, *envelope, *key, timeout).await }),
+            ),
         }
     }
 }
@@ -490,7 +523,7 @@ impl IntoFuture for Notification {
         Box::pin(async move {
             self.0.message.check_no_key("a one-way call")?;
             let Message { envelope, timeout, .. } = self.0.message;
-            self.0.caller.0.notify(envelope, timeout).await
+            self.0.caller.post_boxed(envelope, timeout).await
         })
     }
 }

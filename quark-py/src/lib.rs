@@ -56,6 +56,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<actors::jobs::JobHandle>()?;
     module.add_class::<actors::jobs::JobPages>()?;
     module.add_class::<actors::starts::Starts>()?;
+    module.add_class::<actors::recordings::Recordings>()?;
     module.add_class::<actors::starts::TaskSchedule>()?;
     module.add_function(wrap_pyfunction!(actors::steps::check_limit, module)?)?;
     module.add_class::<actors::steps::OpenStep>()?;

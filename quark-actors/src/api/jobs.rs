@@ -85,6 +85,7 @@ pub struct Starting {
     key: Option<CallKey>,
     timeout: Option<Duration>,
     is_in_turn: bool,
+    scope: Option<RequestScope>,
     starter: Option<Starter>,
 }
 
@@ -107,7 +108,9 @@ impl IntoFuture for Starting {
     type IntoFuture = BoxFuture<'static, Result<JobHandle>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { jobs, letter, key, timeout, is_in_turn, starter } = self;
+        let Self { jobs, letter, key, timeout, is_in_turn, scope, starter } = self;
+        let recall =
+            scope.filter(|_| !is_in_turn).map(|scope| scope.recall(&letter.asked(true))).unwrap_or_default();
         Box::pin(async move {
             if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: start would start the job even if the turn is not stored";
@@ -119,10 +122,21 @@ impl IntoFuture for Starting {
             };
             // The job of a key may be so old that it is no longer known.
             let (is_new, timeout) = (key.is_none(), timeout.or(jobs.timeout));
-            let (id, client) = jobs.client.start(letter, key, timeout).await?;
-            let jobs = Jobs { client, timeout: jobs.timeout };
-            starter.inspect(|starter| starter.note(&id));
-            Ok(JobHandle { started: is_new.then(Instant::now), ..jobs.job(id) })
+            let mut new = None;
+            let start = async {
+                let (id, client) = jobs.client.clone().start(letter, key, timeout).await?;
+                let answer = id.to_string().into();
+                new = Some(JobHandle {
+                    jobs: Jobs { client, timeout: jobs.timeout },
+                    id,
+                    started: is_new.then(Instant::now),
+                });
+                Ok(answer)
+            };
+            let id = recall.or_make(start).await?;
+            let job = new.map_or_else(|| String::from_utf8_lossy(&id).parse().map(|id| jobs.job(id)), Ok)?;
+            starter.inspect(|starter| starter.note(&job.id));
+            Ok(job)
         })
     }
 }
@@ -185,13 +199,15 @@ impl Jobs {
     /// Starts a job or a [task](Letter::task) from outside of turns, when awaited, and returns its handle once it is stored.
     pub fn start(&self, letter: Letter) -> Starting {
         // Asked now, because the turn may have ended when the future runs.
-        let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
+        let scope = RequestScope::current();
+        let is_in_turn = scope.as_ref().is_some_and(RequestScope::is_in_turn);
         Starting {
             jobs: self.clone(),
             letter,
             key: None,
             timeout: None,
             is_in_turn,
+            scope,
             starter: Starter::running(),
         }
     }
@@ -270,6 +286,12 @@ impl Jobs {
     /// # Errors
     /// Those of a handle.
     pub async fn send_to_task(&self, task: &str, id: &str, signal: Signal) -> Result<bool> {
+        let recall = signal.recall(task, id);
+        let send = async { self.signal_line(task, id, signal).await.map(Signal::answer) };
+        Ok(!recall.or_make(send).await?.is_empty())
+    }
+
+    async fn signal_line(&self, task: &str, id: &str, signal: Signal) -> Result<bool> {
         let signal = signal.sealed()?.for_line();
         // In two requests, so that the repetition of one cannot reach the next job.
         loop {
@@ -495,6 +517,11 @@ impl JobHandle {
 
     /// The same for a signal that may have a key.
     pub async fn send(&self, signal: Signal) -> Result<()> {
+        let recall = signal.recall(&self.id.actor().actor_type, &self.id.to_string());
+        recall.or_make(async { self.send_now(signal).await.map(|()| Signal::answer(true)) }).await.map(drop)
+    }
+
+    async fn send_now(&self, signal: Signal) -> Result<()> {
         let signal = signal.sealed()?;
         let name = signal.name().to_owned();
         let Some(ended) = self.jobs.client.signal(&self.id, signal, self.jobs.timeout).await? else {

@@ -28,6 +28,7 @@ mod stored;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quark_core::host::{CallKey, RequestScope};
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result, Text};
 
@@ -54,13 +55,15 @@ pub struct Enqueuing {
     key: Option<CallKey>,
     timeout: Option<Duration>,
     is_in_turn: bool,
+    scope: Option<RequestScope>,
 }
 
 impl Enqueuing {
     pub(crate) fn new(client: JobClient, letter: Letter) -> Self {
         // Asked now, because the turn may have ended when the future runs.
-        let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
-        Self { client, letter, key: None, timeout: None, is_in_turn }
+        let scope = RequestScope::current();
+        let is_in_turn = scope.as_ref().is_some_and(RequestScope::is_in_turn);
+        Self { client, letter, key: None, timeout: None, is_in_turn, scope }
     }
 
     /// Enqueues nothing if a message for this actor and method has had this key.
@@ -81,13 +84,16 @@ impl IntoFuture for Enqueuing {
     type IntoFuture = BoxFuture<'static, Result<()>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { client, letter, key, timeout, is_in_turn } = self;
+        let Self { client, letter, key, timeout, is_in_turn, scope } = self;
+        let recall =
+            scope.filter(|_| !is_in_turn).map(|scope| scope.recall(&letter.asked(false))).unwrap_or_default();
         Box::pin(async move {
             if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: this one would send the message even if the turn is not stored";
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            client.enqueue(letter, key, timeout).await
+            let enqueue = async { client.enqueue(letter, key, timeout).await.map(|()| Bytes::new()) };
+            recall.or_make(enqueue).await.map(drop)
         })
     }
 }

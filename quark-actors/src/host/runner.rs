@@ -23,7 +23,7 @@ use crate::persist::turn_changes::TurnChanges;
 use crate::persist::type_context::TypeContext;
 use crate::rules::actors::{Assignment, Duty, Entry, RareAction, Report};
 use crate::rules::runs::code::StopReason;
-use crate::rules::runs::{Event, Purpose};
+use crate::rules::runs::{Event, Purpose, RunRecorder};
 use crate::storage::commit::Outcome;
 
 /// A host, with the parts of Quark that work for its type.
@@ -273,6 +273,7 @@ impl<H: Host> Interleaves for Hosted<H> {
 
 /// Starts a request, and takes its key from behind its encoding. Returns false if it is no longer wanted.
 fn take_up(request: &mut Request, purpose: &Purpose) -> bool {
+    purpose.delivery().inspect(|delivery| RunRecorder::install(delivery, request));
     if purpose.delivery().is_some_and(|delivery| !delivery.begin(request)) {
         host::withdraw(request);
         return false;

@@ -32,7 +32,8 @@ use crate::persist::turn_changes::TurnChanges;
 use crate::rules::runs::code::{CodeKind, Lateness, StepCode};
 use crate::rules::runs::{Delivery, History, Operation, Run, digest};
 use crate::rules::workflows::{
-    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, InRace, Journal, LOOK, Mark, StepPath,
+    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, InRace, Journal, LOOK, MAX_UNSTORED,
+    Mark, StepPath,
 };
 use crate::storage::commit::RowChange;
 use crate::storage::to_millis;
@@ -613,6 +614,15 @@ impl Shared {
         if !is_stored && self.journal().len() >= MAX_STEPS {
             let problem = format!(
                 "the job has {MAX_STEPS} steps and waits, which is the limit; let a long loop end, and enqueue the job again"
+            );
+            return Err(self.failed(&Error::new(ErrorKind::PayloadTooLarge, problem)));
+        }
+        if !self.journal().follow_requests(&self.path, self.is_in_branch.load(Ordering::Relaxed))
+            && !is_stored
+        {
+            let problem = format!(
+                "the calls and starts before it need more than {} MiB in the job's journal; make them within a step",
+                MAX_UNSTORED >> 20
             );
             return Err(self.failed(&Error::new(ErrorKind::PayloadTooLarge, problem)));
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quark_core::host::{RequestScope, RetryAdvice};
+use quark_core::host::{Asked, Asker, Recall, RequestScope, RetryAdvice};
 use quark_core::{BoxFuture, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
 
@@ -17,7 +17,7 @@ use crate::engine::runs::journal_store::JournalStore;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
-use crate::rules::runs::{Delivery, Halt};
+use crate::rules::runs::{Delivery, Halt, recall};
 use crate::rules::workflows::{Activity, Journal, Level, StepPath, Witness};
 use crate::values::letter::{Letter, OutgoingMessage};
 
@@ -142,6 +142,20 @@ impl Steps {
     /// Says that the job's code ends with an error whose cause is the failure of this step. A retry then runs the step again.
     pub fn name_cause(&self, step: String) {
         self.journal().name_cause(step);
+    }
+
+    /// Returns what the [context](RequestScope::with_asker) of this attempt's code needs. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn asker(&self) -> Asker {
+        self.level.asker()
+    }
+
+    /// Returns what becomes of a request that a host sends by a way of its own. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recall(&self, request: &Asked<'_>) -> Recall {
+        recall(self.job(), self.level, request)
     }
 
     /// Returns what learns of the jobs that this one starts.

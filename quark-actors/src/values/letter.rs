@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::host::{self, CallKey, Reason, RequestScope};
+use quark_core::host::{self, Asked, CallKey, Reason, RequestScope};
 use quark_core::{Actor, Call, Caller, Delivered, Error, ErrorKind, Result, Text, View};
 use serde::Serialize;
 
@@ -240,6 +240,20 @@ impl Letter {
     pub(crate) fn call(&self, caller: &Caller) -> Result<Call> {
         let to = (self.to.actor_type.clone(), self.to.actor_id.clone());
         Ok(caller.call(to, self.method.clone(), self.arguments.clone()?).encoding(self.encoding.clone()))
+    }
+
+    /// Returns it as a request of a job. With `has_handle`, its answer is the id of a job. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn asked(&self, has_handle: bool) -> Asked<'_> {
+        Asked {
+            kind: if has_handle { "start" } else { "message" },
+            actor_type: &self.to.actor_type,
+            id: &self.to.actor_id,
+            name: if self.task_name().is_some() { "" } else { &self.method },
+            encoding: &self.encoding,
+            arguments: self.arguments.as_deref().unwrap_or_default(),
+        }
     }
 
     /// Returns the receiver, the method and the arguments, to compare them.

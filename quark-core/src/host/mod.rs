@@ -26,6 +26,8 @@ pub use crate::process::threads::{set_stack_size, start as start_thread};
 pub use crate::requests::call_chain::Turn;
 pub use crate::requests::early_answer::EarlyAnswer;
 pub use crate::requests::per_actor_order::Starters;
+#[doc(hidden)]
+pub use crate::requests::recorder::{Asked, Asker, Recall, Recorder, Recording, Recordings};
 pub use blocked_callbacks::callback_is_ending;
 pub use callback_batches::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};
@@ -42,8 +44,8 @@ pub use request_operations::{
     are_calls_stopped, begin_step_span, call_counter, call_stopper, can_forward, count_failure, drop_shape,
     end_turn, forward, interrupt_parts, key_watch, local_request, mark_as_task, note_stored_key, parts_of,
     parts_progress, queued, redirect, refuse, refuse_in_place, report_failure, report_job_end,
-    report_recovery, report_unawaited, set_turn, share_answer, stand_in, start_in_place, unless_abandoned,
-    waited, withdraw,
+    report_recovery, report_unawaited, set_recorder, set_turn, share_answer, stand_in, start_in_place,
+    unless_abandoned, waited, withdraw,
 };
 pub use request_scope::{RequestScope, inheriting};
 pub use runtime::{

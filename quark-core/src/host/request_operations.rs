@@ -44,11 +44,19 @@ pub fn note_stored_key() {
     crate::requests::inherited_context::note_stored_key();
 }
 
-/// Returns the function that tells how many calls an interleaved method has made, and how many of them with such a key.
+/// Returns the function that tells how many calls with such a key a method has made.
 #[doc(hidden)]
-pub fn call_counter(request: &crate::Request) -> impl Fn() -> (u32, u32) + Send + Sync + use<> {
+pub fn call_counter(request: &crate::Request) -> impl Fn() -> u32 + Send + Sync + use<> {
     let run = request.method_run().cloned();
-    move || run.as_ref().map(|run| run.calls()).unwrap_or_default()
+    move || run.as_ref().map(|run| run.keyed_calls()).unwrap_or_default()
+}
+
+/// Has the requests of a job's method recorded.
+#[doc(hidden)]
+pub fn set_recorder(request: &crate::Request, recorder: Box<dyn super::Recorder>) {
+    if let Some(run) = request.method_run() {
+        run.set_recorder(recorder);
+    }
 }
 
 /// Makes a request for work that has no caller, which its handler runs itself. Its reply is dropped; an error goes to `on_error`.

@@ -2,6 +2,7 @@
 
 use crate::requests::call_chain::Turn;
 use crate::requests::inherited_context::{self, RequestContext};
+use crate::requests::recorder::{Asked, Asker, Recall};
 
 /// The context that calls inherit from the request being handled: correlation id, trace and, while the request is
 /// unanswered, the deadline.
@@ -50,6 +51,20 @@ impl RequestScope {
         crate::types::trace_context::check_state(tracestate)?;
         let context = this.map(|this| this.0).unwrap_or_default();
         Ok(Self(context.with_trace(traceparent.into(), tracestate.into())))
+    }
+
+    /// Returns it for the function of a job's step. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_asker(self, asker: Asker) -> Self {
+        Self(self.0.with_asker(asker))
+    }
+
+    /// Returns what becomes of a request that the code in this context is about to make. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recall(&self, request: &Asked<'_>) -> Recall {
+        self.0.recall(request)
     }
 
     /// Returns true if calls inherit a trace.

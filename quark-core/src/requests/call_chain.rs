@@ -5,6 +5,7 @@ use std::fmt::{self, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use crate::requests::recorder::Recorder;
 use crate::types::envelope::Text;
 use crate::types::error::Error;
 
@@ -58,8 +59,6 @@ pub(crate) struct MethodRun {
     /// The number of its turn; 0 for an interleaved method.
     turn: u64,
     has_ended: AtomicBool,
-    /// The calls that it has made; counted only for an interleaved method.
-    calls: AtomicU32,
     /// Its calls with a key that the program has given.
     keyed_calls: AtomicU32,
     /// It has given such a key to the store itself, which is no call.
@@ -67,12 +66,14 @@ pub(crate) struct MethodRun {
     /// It is a task, and occupies a slot of its worker.
     is_task: AtomicBool,
     cancellation: OnceLock<Error>,
+    /// Only a job has one.
+    recorder: OnceLock<Box<dyn Recorder>>,
 }
 
 impl MethodRun {
     pub(crate) fn new(turn: u64) -> Arc<Self> {
-        let (has_ended, calls, keyed_calls, has_stored_key, is_task, cancellation) = Default::default();
-        Arc::new(Self { turn, has_ended, calls, keyed_calls, has_stored_key, is_task, cancellation })
+        let (has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder) = Default::default();
+        Arc::new(Self { turn, has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder })
     }
 
     pub(crate) fn mark_as_task(&self) {
@@ -83,13 +84,16 @@ impl MethodRun {
         self.is_task.load(Ordering::Relaxed) && !self.has_ended()
     }
 
-    pub(crate) fn count_call(&self, has_key: bool) {
-        if self.turn == 0 {
-            self.calls.fetch_add(1, Ordering::Relaxed);
-        }
-        if has_key {
-            self.keyed_calls.fetch_add(1, Ordering::Relaxed);
-        }
+    pub(crate) fn set_recorder(&self, recorder: Box<dyn Recorder>) {
+        let _ = self.recorder.set(recorder);
+    }
+
+    pub(crate) fn recorder(&self) -> Option<&dyn Recorder> {
+        self.recorder.get().filter(|_| !self.has_ended()).map(Box::as_ref)
+    }
+
+    pub(crate) fn count_keyed_call(&self) {
+        self.keyed_calls.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn note_stored_key(&self) {
@@ -97,12 +101,11 @@ impl MethodRun {
     }
 
     pub(crate) fn has_used_key(&self) -> bool {
-        self.calls().1 > 0 || self.has_stored_key.load(Ordering::Relaxed)
+        self.keyed_calls() > 0 || self.has_stored_key.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of its calls, and of those with a key.
-    pub(crate) fn calls(&self) -> (u32, u32) {
-        (self.calls.load(Ordering::Relaxed), self.keyed_calls.load(Ordering::Relaxed))
+    pub(crate) fn keyed_calls(&self) -> u32 {
+        self.keyed_calls.load(Ordering::Relaxed)
     }
 
     pub(crate) fn turn(&self) -> u64 {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::requests::call_chain::{MethodRun, TASK, Turn};
+use crate::requests::recorder::{Asked, Asker, Recall, Recorder};
 use crate::requests::request::Request;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::{Envelope, Text};
@@ -35,6 +36,7 @@ struct Lineage {
     method_run: Option<Arc<MethodRun>>,
     /// True if `turn` is not the request's own, and so does not end with `method_run`.
     is_separate_turn: bool,
+    asker: Asker,
 }
 
 tokio::task_local! {
@@ -60,6 +62,7 @@ impl RequestContext {
                 turn,
                 method_run: request.method_run().cloned(),
                 is_separate_turn: false,
+                asker: Asker::default(),
             })
         });
         Self {
@@ -97,6 +100,21 @@ impl RequestContext {
         let lineage = self.lineage.get_or_insert_default();
         (lineage.traceparent, lineage.tracestate) = (traceparent, tracestate);
         self
+    }
+
+    pub(crate) fn with_asker(mut self, asker: Asker) -> Self {
+        self.lineage.get_or_insert_default().asker = asker;
+        self
+    }
+
+    /// A turn is repeated as a whole, so its requests have none.
+    fn recorder(&self) -> Option<(&dyn Recorder, Asker)> {
+        let lineage = self.lineage.as_ref()?;
+        Some((lineage.method_run.as_ref()?.recorder().filter(|_| !self.is_in_turn())?, lineage.asker))
+    }
+
+    pub(crate) fn recall(&self, request: &Asked<'_>) -> Recall {
+        self.recorder().map(|(recorder, asker)| recorder.recall(asker, request)).unwrap_or_default()
     }
 
     pub(crate) fn has_trace(&self) -> bool {
@@ -165,8 +183,10 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
             if let Some(error) = lineage.method_run.as_ref().and_then(|run| run.cancellation()) {
                 return Err(error.clone());
             }
-            if let Some(run) = &lineage.method_run {
-                run.count_call(CallKey::split(&envelope.encoding).is_some_and(|(_, key)| !key.is_made()));
+            if let Some(run) = &lineage.method_run
+                && CallKey::split(&envelope.encoding).is_some_and(|(_, key)| !key.is_made())
+            {
+                run.count_keyed_call();
             }
             if envelope.traceparent.is_empty() {
                 envelope.traceparent.clone_from(&lineage.traceparent);
@@ -189,6 +209,20 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
             Ok(current.deadline)
         })
         .unwrap_or(Ok(None))
+}
+
+/// Returns true in the code of a job, outside of its turns.
+#[inline]
+pub(crate) fn is_recorded() -> bool {
+    CURRENT.try_with(|current| current.recorder().is_some()).unwrap_or(false)
+}
+
+/// Returns what becomes of a call that the running code is about to make.
+#[inline]
+pub(crate) fn recall(kind: &'static str, call: &Envelope) -> Recall {
+    // Not within the borrow of the context, because a hold wakes the host.
+    let context = is_recorded().then(current).flatten();
+    context.and_then(|context| Some(context.recall(&Asked::of(kind, call)?))).unwrap_or_default()
 }
 
 /// Tells the running method, if there is one, that it has given a key to the store.

@@ -14,6 +14,7 @@ pub(crate) mod inherited_context;
 pub(crate) mod local_request;
 pub(crate) mod parts_send_buffer;
 pub(crate) mod per_actor_order;
+pub(crate) mod recorder;
 pub(crate) mod request;
 pub(crate) mod responder;
 mod stand_in;

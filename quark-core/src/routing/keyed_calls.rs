@@ -197,6 +197,22 @@ impl KeyedCall {
         CallProgress::Keyed(this, Box::new(first))
     }
 
+    /// Stands for a call that is not made, because it holds its job. It fails with the error of `held`.
+    pub(crate) fn held(
+        router: &Router,
+        held: impl Future<Output = Error> + Send + 'static,
+        done: ResultCallback,
+    ) -> CallProgress {
+        let this = Arc::new(Self { done: Mutex::new(Some(done)), cancelled: Notify::new() });
+        let running = Running(this.clone());
+        router.engine().spawn(async move {
+            let error = held.await;
+            running.0.end(|| Err(error));
+            drop(running);
+        });
+        CallProgress::Keyed(this, Box::new(CallProgress::Ended))
+    }
+
     /// Returns false if the call had already ended.
     pub(crate) fn cancel(&self) -> bool {
         let was_running = self.end(|| Err(Error::new(ErrorKind::Cancelled, "the caller gave up")));

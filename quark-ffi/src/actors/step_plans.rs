@@ -435,7 +435,7 @@ pub unsafe extern "C" fn quark_step_add_limit(
     }
 }
 
-/// Gives a step `__FILE__` and `__LINE__`, for the warning about a job that waits after a turn or a call outside of steps.
+/// Gives a step `__FILE__` and `__LINE__`, for the warning about a job that waits after a turn outside of steps.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_step_set_place(
     step: *mut quark_step_t,

@@ -281,9 +281,9 @@ impl OpenStep {
         }
         let (own, key) = (attempt.clone(), attempt.operation.id.clone());
         let answer = move |outcome| drop(sender.send(report(&own, outcome)));
-        let call = self.scope.clone().run(|| match self.action {
+        let scope = self.scope.clone().with_asker(self.step.steps().asker());
+        let call = scope.clone().run(|| match self.action {
             Action::Function(function, user_data) => {
-                let scope = self.scope.clone();
                 let ticket = TurnTicket {
                     function,
                     user_data,

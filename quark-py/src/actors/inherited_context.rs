@@ -1,16 +1,18 @@
 //! The context that calls inherit from the code that makes them: correlation id, trace, deadline, and the chain of waiting actors.
 
 use pyo3::prelude::*;
-use quark_core::host::{self, RequestScope};
+use quark_core::host::{self, Asker, RequestScope};
 
 use crate::actors::actor_job::Job;
 use crate::bridge::request::Request;
 
-/// The context of an actor's activation or deactivation, of a timer's turn, or of a turn that an interleaved
-/// method takes. All other code uses the context of its request.
+/// The context of an actor's activation or deactivation, of a timer's turn, of a turn that an interleaved
+/// method takes, or of the function of a job's step. All other code uses the context of its request.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Scope {
-    job: Py<Job>,
+    /// `None` for the function of a step.
+    job: Option<Py<Job>>,
+    asker: Asker,
     /// The request of the interleaved method.
     #[pyo3(get)]
     request: Option<Py<Request>>,
@@ -18,15 +20,23 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(crate) fn new(job: Py<Job>, request: Option<Py<Request>>) -> Self {
-        Self { job, request }
+        Self { job: Some(job), asker: Asker::default(), request }
+    }
+
+    pub(crate) fn of_step(asker: Asker, request: Py<Request>) -> Self {
+        Self { job: None, asker, request: Some(request) }
+    }
+
+    fn own(&self) -> Option<RequestScope> {
+        self.job.as_ref()?.get().scope()
     }
 
     /// Returns the context for calls. Once the step has ended, calls inherit only from the interleaved
     /// method's request, if there is one.
     fn inherited(&self) -> Option<RequestScope> {
-        let scope = self.job.get().scope();
+        let scope = self.own();
         match &self.request {
-            Some(request) => Some(request.get().call_context(scope.as_ref())),
+            Some(request) => Some(request.get().call_context(scope.as_ref()).with_asker(self.asker)),
             None => scope,
         }
     }
@@ -36,14 +46,15 @@ impl Scope {
 impl Scope {
     #[getter]
     fn _operation_id(&self) -> &str {
-        self.request.as_ref().map_or_else(|| self.job.get().operation_id(), |it| it.get().operation_id())
+        let of_request = self.request.as_ref().map(|request| request.get().operation_id());
+        of_request.or_else(|| Some(self.job.as_ref()?.get().operation_id())).unwrap_or_default()
     }
 
     /// True once the step has ended and its request, if there is one, was answered.
     #[getter]
     fn is_over(&self) -> bool {
         let is_answered = self.request.as_ref().is_none_or(|request| request.get().is_answered());
-        is_answered && self.job.get().scope().is_none()
+        is_answered && self.own().is_none()
     }
 }
 
@@ -68,6 +79,14 @@ pub(crate) fn run_in<T>(context: Option<RequestScope>, work: impl FnOnce() -> T)
         Some(context) => context.run(work),
         None => work(),
     }
+}
+
+/// Returns a future that runs in the context of this code.
+pub(crate) fn inheriting<F: Future>(
+    current: Option<&CallOrigin<'_>>,
+    work: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    run_in(inherited(current), || host::inheriting(Box::pin(work)))
 }
 
 /// Tells the silo that this code sends an idempotency key by a way of its own, as in a transaction of the application.

@@ -83,9 +83,9 @@ fn rows<T>(
 }
 
 /// The name, the value in JSON, and the key.
-type SignalFields<'py> = (Bound<'py, PyAny>, Vec<u8>, Option<Bound<'py, PyAny>>);
+pub(crate) type SignalFields<'py> = (Bound<'py, PyAny>, Vec<u8>, Option<Bound<'py, PyAny>>);
 
-fn signal_of((name, value, key): SignalFields<'_>) -> PyResult<Signal> {
+pub(crate) fn signal_of((name, value, key): SignalFields<'_>) -> PyResult<Signal> {
     let signal = Signal::encoded(args::text("name", &name)?, value);
     let key = key.map(|key| args::text("idempotency_key", &key)).transpose()?;
     Ok(key.into_iter().fold(signal, Signal::idempotency_key))
@@ -220,7 +220,8 @@ impl Jobs {
     }
 
     /// Returns whether the task has a job with this id that has not ended.
-    #[pyo3(signature = (bridge, task, id, signal))]
+    #[pyo3(signature = (bridge, task, id, signal, current = None))]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
     fn signal_task<'py>(
         &self,
         py: Python<'py>,
@@ -228,11 +229,13 @@ impl Jobs {
         task: String,
         id: String,
         signal: SignalFields<'py>,
+        current: Option<CallOrigin<'py>>,
     ) -> Reply<'py> {
         let (all, signal) = (self.0.clone(), signal_of(signal)?);
-        ask(py, bridge, async move { all.send_to_task(&task, &id, signal).await }, |py, has_job| {
-            has_job.into_py_any(py)
-        })
+        let sent = inherited_context::inheriting(current.as_ref(), async move {
+            all.send_to_task(&task, &id, signal).await
+        });
+        ask(py, bridge, sent, |py, has_job| has_job.into_py_any(py))
     }
 
     /// Returns the id of that job, or None.
@@ -380,15 +383,18 @@ impl JobHandle {
         })
     }
 
-    #[pyo3(signature = (bridge, signal))]
+    #[pyo3(signature = (bridge, signal, current = None))]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
     fn signal<'py>(
         &self,
         py: Python<'py>,
         bridge: Option<&Bound<'py, Bridge>>,
         signal: SignalFields<'py>,
+        current: Option<CallOrigin<'py>>,
     ) -> Reply<'py> {
         let (job, signal) = (self.0.clone(), signal_of(signal)?);
-        ask(py, bridge, async move { job.send(signal).await }, |py, ()| Ok(py.None()))
+        let sent = inherited_context::inheriting(current.as_ref(), async move { job.send(signal).await });
+        ask(py, bridge, sent, |py, ()| Ok(py.None()))
     }
 
     #[pyo3(signature = (bridge, force))]

@@ -8,6 +8,7 @@ pub(crate) mod custom_store;
 pub(crate) mod inherited_context;
 pub(crate) mod insight;
 pub(crate) mod jobs;
+pub(crate) mod recordings;
 pub(crate) mod starts;
 pub(crate) mod steps;
 pub(crate) mod transactions;

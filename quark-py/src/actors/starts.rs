@@ -6,7 +6,7 @@ use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use quark_actors::jobs::{self, JobId};
 use quark_actors::storage;
-use quark_core::host::{self, RequestScope};
+use quark_core::host::RequestScope;
 
 use crate::actors::inherited_context::{self, CallOrigin};
 use crate::actors::jobs::{Jobs, ask};
@@ -115,9 +115,8 @@ impl Starts {
         current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let (starts, jobs) = (self.0.clone(), jobs.0.clone());
-        let stored = inherited_context::run_in(inherited_context::inherited(current.as_ref()), || {
-            host::inheriting(Box::pin(async move { jobs.start_many(&starts).await }))
-        });
+        let stored =
+            inherited_context::inheriting(current.as_ref(), async move { jobs.start_many(&starts).await });
         ask(py, bridge, stored, texts)
     }
 }

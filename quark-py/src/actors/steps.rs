@@ -10,12 +10,15 @@ use quark_actors::host::{self, IfPast, Next, Report, StepKind, StepPlan};
 use quark_actors::steps::Limit;
 use quark_core::{BoxFuture, Error, ErrorKind};
 
-use crate::actors::inherited_context::{CallOrigin, inherited};
+use crate::actors::inherited_context::{CallOrigin, Scope, inherited};
+use crate::actors::jobs::{SignalFields, signal_of};
+use crate::actors::recordings::Recordings;
 use crate::actors::witness::Witness;
 use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::bridge::async_or_blocking::{ResultSink, ReturnValue, run};
 use crate::bridge::asyncio_bridge::Bridge;
+use crate::bridge::request::Request;
 use crate::values::operations::{LetterFields, letter};
 use crate::values::retry_policy;
 
@@ -144,6 +147,32 @@ impl Steps {
     ) -> PyResult<Bound<'py, PyAny>> {
         let failed = self.0.fail_for_result(reason);
         run(py, bridge, async { Err(failed.await) })
+    }
+
+    /// Returns the context for the code of this attempt.
+    fn scope(&self, request: Py<Request>) -> Scope {
+        Scope::of_step(self.0.asker(), request)
+    }
+
+    /// Takes the letters that a transaction is about to send, each with whether its sender gets a handle.
+    fn recall_letters<'py>(
+        &self,
+        py: Python<'py>,
+        letters: Vec<(LetterFields<'py>, bool)>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let recall = |(fields, has_handle)| Ok(self.0.recall(&letter(fields, None)?.asked(has_handle)));
+        Recordings::of(py, letters.into_iter().map(recall).collect::<PyResult<_>>()?)
+    }
+
+    /// The same for a signal. `id` is that of a task, or of one of its jobs.
+    fn recall_signal<'py>(
+        &self,
+        py: Python<'py>,
+        task: &str,
+        id: &str,
+        signal: SignalFields<'py>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        Recordings::of(py, vec![self.0.recall(&signal_of(signal)?.asked(task, id))])
     }
 
     fn witness(&self) -> Witness {

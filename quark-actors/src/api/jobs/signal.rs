@@ -1,7 +1,7 @@
 //! A signal as its sender writes it.
 
 use bytes::Bytes;
-use quark_core::host::CallKey;
+use quark_core::host::{Asked, CallKey, Recall, RequestScope};
 use quark_core::{Error, ErrorKind, Result, shaped};
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -55,6 +55,23 @@ impl Signal {
                 format!("the value of the signal {name:?} is not JSON: {error}"),
             )
         })
+    }
+
+    /// Returns it as a request of a job. `id` is that of a task, or of one of its jobs. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn asked<'a>(&'a self, actor_type: &'a str, id: &'a str) -> Asked<'a> {
+        let arguments = self.value.as_deref().unwrap_or_default();
+        Asked { kind: "signal", actor_type, id, name: &self.name, encoding: "json", arguments }
+    }
+
+    pub(super) fn recall(&self, actor_type: &str, id: &str) -> Recall {
+        RequestScope::current().map(|scope| scope.recall(&self.asked(actor_type, id))).unwrap_or_default()
+    }
+
+    /// Returns what is recorded as the answer to that request.
+    pub(super) fn answer(has_job: bool) -> Bytes {
+        Bytes::from_static(if has_job { b"1" } else { b"" })
     }
 
     pub(super) fn sealed(self) -> Result<workflows::Signal> {

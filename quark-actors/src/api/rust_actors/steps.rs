@@ -210,8 +210,8 @@ impl<'a, T: DeserializeOwned + 'a> Step<'a, T> {
                     if is_turn { Ok(value) } else { undo(&step, &value).map(|()| value) }
                 });
                 let run = AssertUnwindSafe(run).catch_unwind();
-                let run = match span.as_deref().and_then(scope_of) {
-                    Some(scope) => scope.wrap(run).left_future(),
+                let run = match span.as_deref().and_then(scope_of).or_else(RequestScope::current) {
+                    Some(scope) => scope.with_asker(step.steps().asker()).wrap(run).left_future(),
                     None => run.right_future(),
                 };
                 // A timer that never rings would still hold the job's waker.

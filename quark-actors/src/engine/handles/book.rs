@@ -9,7 +9,7 @@ use crate::engine::jobs::{endings, reads, retries, signals};
 use crate::engine::wakeup::Wake;
 use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::{Change, JobId, JobRecord, JobStatus, StoredJob};
-use crate::rules::workflows::{Entry, Signal};
+use crate::rules::workflows::{Entry, EntryKind, Signal};
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, Stage};
 use crate::storage::{ActorKey, from_millis, to_millis};
 
@@ -208,10 +208,12 @@ async fn steps(link: &StoreLink, id: &JobId, question: &Question) -> Result<Answ
     let after = question.after.as_ref().and_then(|after| after.position).unwrap_or_default();
     let (mut answer, mut size) = (Answer::default(), 0);
     for (position, stored) in link.read_entries(id.clone(), after, PAGE.1).await? {
-        let row = JournalRow {
-            stored: to_millis(stored.sent),
-            entry: Entry::of_stored(stored)?.encode_to_vec().into(),
-        };
+        let (sent, entry) = (stored.sent, Entry::of_stored(stored)?);
+        if entry.kind() == EntryKind::Requests {
+            answer.next = Some(Cursor { position: Some(position), ..Cursor::default() });
+            continue;
+        }
+        let row = JournalRow { stored: to_millis(sent), entry: entry.encode_to_vec().into() };
         size += row.entry.len();
         if size > PAGE.2 && answer.next.is_some() {
             break;

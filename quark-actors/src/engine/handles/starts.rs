@@ -8,9 +8,10 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use quark_core::host::{self, CallKey};
+use quark_core::host::{self, CallKey, Recordings, RequestScope};
 use quark_core::{Error, ErrorKind, Result, TransportConfig};
 
 use super::store_client::StoreClient;
@@ -121,8 +122,30 @@ impl Starts {
         Ok(ids)
     }
 
-    /// Stores them, and returns the ids of their jobs.
+    /// Stores those that no earlier run of the running job has, and returns the ids of all jobs.
     pub(crate) async fn store(&self, client: &StoreClient) -> Result<Vec<JobId>> {
+        let Some(scope) = RequestScope::current().filter(|_| self.kind == Kind::List) else {
+            return self.store_all(client).await;
+        };
+        let recalls = self.all.iter().map(|start| scope.recall(&start.asked())).collect();
+        let (recordings, known) = Recordings::of(recalls).await?;
+        let stored = if known.iter().all(Option::is_none) {
+            self.store_all(client).await
+        } else {
+            let new = self.all.iter().zip(&known).filter(|(_, id)| id.is_none());
+            Self { all: new.map(|(start, _)| start.clone()).collect(), kind: self.kind }
+                .store_all(client)
+                .await
+        };
+        recordings.record(|position| Ok(stored.as_ref().map_err(Error::clone)?[position].to_string().into()));
+        let mut stored = stored?.into_iter();
+        let id = |known: Option<_>| {
+            known.map(|id: Bytes| String::from_utf8_lossy(&id).parse()).or_else(|| stored.next().map(Ok))
+        };
+        known.into_iter().filter_map(id).collect()
+    }
+
+    async fn store_all(&self, client: &StoreClient) -> Result<Vec<JobId>> {
         let wake = &|to, wakeup| client.wake(to, wakeup);
         let writer = &StartWriter::new(client.link(), wake, None);
         let is_committed = self.kind == Kind::Committed;

@@ -206,7 +206,7 @@ impl Shared {
             && self.job().context().is_first_warning(if line.is_empty() { method } else { line })
         {
             tracing::warn!(target: quark_core::HANDLER, %actor_type, method, wait = %self.path, line,
-                "a job waits after a turn or a call outside of steps, which it repeats each time that it resumes; put that into a step");
+                "a job waits after a turn outside of steps, which it repeats each time that it resumes; put that into a step");
         }
     }
 }

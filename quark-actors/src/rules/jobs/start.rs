@@ -8,7 +8,7 @@
 use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
-use quark_core::host::CallKey;
+use quark_core::host::{Asked, CallKey};
 use quark_core::{Caller, Result, TransportConfig, View};
 
 use super::migration::derived_id;
@@ -91,6 +91,14 @@ impl Start {
         self.body.correlation_id.clone_from(&other.body.correlation_id);
         self.body.traceparent.clone_from(&other.body.traceparent);
         self.body.tracestate.clone_from(&other.body.tracestate);
+    }
+
+    /// Same as [`Letter::asked`] for the start of a task.
+    pub(crate) fn asked(&self) -> Asked<'_> {
+        let (actor, body) = (self.actor(), &self.body);
+        let id = if self.has_chosen_id() { &actor.actor_id } else { "" };
+        let (encoding, arguments) = (&*body.encoding, &*body.arguments);
+        Asked { kind: "start", actor_type: &actor.actor_type, id, name: "", encoding, arguments }
     }
 
     pub(crate) fn id(&self) -> &JobId {

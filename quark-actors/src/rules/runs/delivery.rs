@@ -395,6 +395,9 @@ impl Delivery {
             Ending::Released => self.added(&journal.cancellations()),
             _ => Vec::new(),
         };
+        if matches!(ending, Ending::Held | Ending::Suspended(_) | Ending::Released) {
+            changes.extend(self.added(&journal.last_requests(*ending != Ending::Released)));
+        }
         if let Some(verdict) = journal.verdict() {
             changes.extend(self.added(&[Entry::of_verdict(verdict)]));
             // The run may have ended before it has told them, and the job may wait for them.
@@ -723,6 +726,7 @@ impl Delivery {
             EntryKind::Begun if entry.promises_undo() => self.held_after(Event::Promised),
             _ => self.stored_job().held(None),
         };
+        rows.extend(self.journal.iter().flat_map(|journal| self.added(&journal.requests_before(entry))));
         let news_read = self.journal.as_ref().map_or(0, |journal| journal.news().count);
         let stamped = self.journal.as_ref().map(|journal| journal.stamped(entry, self.context.now()));
         rows.push(self.stored_job().journal().added_after(stamped.as_ref().unwrap_or(entry), news_read));

@@ -9,6 +9,7 @@ pub(crate) mod keys;
 pub(super) mod message;
 mod msgpack;
 mod purpose;
+mod recorder;
 mod reports;
 pub(super) mod run;
 mod spelling;
@@ -27,6 +28,7 @@ pub(crate) use self::history::{History, Holder};
 pub(crate) use self::interruption::Interruption;
 pub(crate) use self::message::QueuedMessage;
 pub(crate) use self::purpose::Purpose;
+pub(crate) use self::recorder::{RunRecorder, recall};
 pub(crate) use self::run::{
     Context as RunContext, Ending, Event, Halt, MAX_CRASHES, Run, State, UNFIT_CALL, is_crash,
 };

@@ -13,6 +13,8 @@ use crate::values::sets::Sets;
 
 /// Values that are nested deeper are compared as they are written.
 const MAX_DEPTH: usize = 32;
+/// The most bytes of arguments whose collections [`unordered`] sorts.
+const MAX_SORTED: usize = 16 << 10;
 
 /// Returns the digest of arguments in that spelling.
 pub(crate) fn spelt_digest(
@@ -25,6 +27,24 @@ pub(crate) fn spelt_digest(
     let json = (encoding == "msgpack").then(|| msgpack::as_json(arguments, MAX_DEPTH)).flatten();
     let arguments = json.as_ref().map_or(arguments, String::as_bytes);
     digest(&spell(options, method, arguments)).to_be_bytes()
+}
+
+/// Spells arguments without the order within their collections. Of large ones, it only counts each byte, which is far cheaper.
+pub(super) fn unordered(encoding: &str, arguments: &[u8]) -> Vec<u8> {
+    if arguments.len() > MAX_SORTED {
+        let mut counts = [0_u32; 256];
+        arguments.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+        return counts.iter().flat_map(|count| count.to_be_bytes()).collect();
+    }
+    let json = (encoding == "msgpack").then(|| msgpack::as_json(arguments, MAX_DEPTH)).flatten();
+    let Some(json) = json.as_deref().or_else(|| str::from_utf8(arguments).ok()) else {
+        return arguments.to_vec();
+    };
+    let spell = |json: &str| Style { sorts_all: true }.value(json, None, MAX_DEPTH);
+    match serde_json::from_str::<Vec<&RawValue>>(json) {
+        Ok(positional) => Vec::from_iter(positional.iter().map(|value| spell(value.get()))).join(",").into(),
+        Err(_) => spell(json).into(),
+    }
 }
 
 /// Spells arguments by their positions, without those that have their defaults.

@@ -72,10 +72,12 @@ pub(crate) enum EntryKind {
     Pause = 16,
     /// The branch `other` has won this race.
     Decided = 17,
+    /// Its value has records of [requests](super::requests). Its path is the digest of that, and no step.
+    Requests = 18,
 }
 
 /// The names under which stores keep the kinds, by their numbers.
-const KINDS: [&str; 18] = [
+const KINDS: [&str; 19] = [
     "",
     "wait",
     "call",
@@ -94,6 +96,7 @@ const KINDS: [&str; 18] = [
     "signal",
     "pause",
     "decided",
+    "requests",
 ];
 
 impl EntryKind {
@@ -231,6 +234,9 @@ pub(crate) struct Entry {
     /// For the same: the ids of the signals that have not fitted, and which that one corrects.
     #[prost(string, repeated, tag = "71")]
     corrected: Vec<String>,
+    /// For the [work](Self::is_work) of a step: its run has recorded the requests before it. The journals of 0.6.0 have no records.
+    #[prost(bool, tag = "80")]
+    follows_records: bool,
 }
 
 impl Entry {
@@ -269,6 +275,16 @@ impl Entry {
     pub(crate) fn of_dropped_signal(signal: &Signal) -> Self {
         let entry = Self::new(&StepPath::stored(format!("{}\nmisfit", signal.id())), EntryKind::Signal, None);
         Self { number: SET_ASIDE, other: signal.request().to_owned(), ..entry }
+    }
+
+    /// Returns true for an entry with which a step begins, goes on or ends.
+    pub(super) fn is_work(&self) -> bool {
+        use EntryKind::{Asked, Attempt, Begun, Call, Outcome, Wait};
+        matches!(self.kind(), Wait | Call | Attempt | Outcome | Begun | Asked) && !self.is_renewed_wait()
+    }
+
+    pub(super) fn behind_records(self) -> Self {
+        Self { follows_records: self.is_work(), ..self }
     }
 
     pub(super) fn with_successors(self, successors: Vec<String>) -> Self {
@@ -559,7 +575,8 @@ impl Entry {
 
     /// Lets the reader of its value drop the members that it does not know.
     pub(super) fn force(&mut self) {
-        let is_raw = self.kind() == EntryKind::Delivered && self.other == "raw";
+        let is_raw =
+            self.kind() == EntryKind::Requests || self.kind() == EntryKind::Delivered && self.other == "raw";
         if let Some(value) = forced(&self.value).filter(|_| !is_raw) {
             self.value = value;
         }
@@ -648,9 +665,9 @@ impl Entries {
         }
     }
 
-    /// Returns true for an entry of an unknown kind, and for the outcome of a wait that has begun again since.
+    /// Returns true for an entry of an unknown kind or of requests, and for the outcome of a wait that has begun again since.
     pub(super) fn ignores(&self, entry: &Entry) -> bool {
-        entry.kind() == EntryKind::Head
+        matches!(entry.kind(), EntryKind::Head | EntryKind::Requests)
             || entry.kind() == EntryKind::Outcome
                 && entry.number < self.number(&entry.path(), EntryKind::Wait)
     }
@@ -729,6 +746,13 @@ impl Entries {
     /// See [`Trail::was_present`].
     pub(crate) fn was_present(&self, path: &StepPath) -> bool {
         self.trail.was_present(path)
+    }
+
+    /// Returns true if all requests that its level has made before a step are recorded. Beside other branches, nobody knows that.
+    pub(super) fn follows_recorded_requests(&self, step: &StepPath) -> bool {
+        let steps = self.steps.range(step..).take_while(|(path, _)| step.contains(path));
+        let is_sequential = |entry: &Entry| Aside::of(entry.aside).counts_at(step.depth() - 1);
+        steps.flat_map(|(_, entries)| entries).any(|entry| entry.follows_records && is_sequential(entry))
     }
 
     /// Returns the place of the next undo in their order.

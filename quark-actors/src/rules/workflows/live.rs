@@ -6,6 +6,7 @@ mod holdings;
 mod news;
 mod ordering;
 mod racing;
+mod recalling;
 mod replay;
 mod signal_claims;
 mod time_without_code;
@@ -23,6 +24,7 @@ pub(crate) use self::news::News;
 use self::news::{Inbox, NewsReads};
 pub(crate) use self::racing::InRace;
 use self::racing::Racing;
+pub(crate) use self::recalling::Recalled;
 use self::signal_claims::SignalClaims;
 use self::time_without_code::TimeWithoutCode;
 use self::verdict::Verdict;
@@ -35,13 +37,14 @@ use super::order::Order;
 use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
 use super::pending_entries::PendingEntries;
+use super::requests::Requests;
 use super::succession::Succession;
 use super::way::Way;
 use crate::rules::runs::watched::Watched;
 use crate::storage::to_millis;
 
-/// Returns how many calls a method has made, and how many of them with a key.
-type CallCounter = Box<dyn Fn() -> (u32, u32) + Send + Sync>;
+/// Returns how many calls with a key a method has made.
+type CallCounter = Box<dyn Fn() -> u32 + Send + Sync>;
 
 pub(crate) struct Journal {
     inner: Mutex<Inner>,
@@ -89,6 +92,7 @@ struct Inner {
     order: Order,
     racing: Racing,
     undecided: PendingEntries,
+    requests: Requests,
     inbox: Inbox,
     signal_claims: SignalClaims,
     verdict: Verdict,
@@ -98,7 +102,7 @@ struct Inner {
     /// The store may have entries that are not here.
     is_unsure: bool,
     is_used: bool,
-    counted_calls: (u32, u32),
+    counted_calls: u32,
     rests: u64,
 }
 
@@ -129,6 +133,7 @@ impl Inner {
             .set_aside(self.open.aside(&path), self.open.added(&path))
             .with_finish(finish)
             .with_reached(reached)
+            .behind_records()
     }
 }
 
@@ -170,10 +175,9 @@ impl Journal {
     /// Gives the calls since the last look to the step that has worked meanwhile.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         let mut inner = self.inner.lock().expect("no panic while locked");
-        let calls = self.calls.get().map_or((0, 0), |count| count());
-        let before = std::mem::replace(&mut inner.counted_calls, calls);
-        if calls != before {
-            inner.open.add_effect(calls.1 != before.1);
+        let calls = self.calls.get().map_or(0, |count| count());
+        if std::mem::replace(&mut inner.counted_calls, calls) != calls {
+            inner.open.add_effect(true);
         }
         inner
     }
@@ -220,8 +224,13 @@ impl Journal {
         // Force is for what the operator could know of, and not for what is stored later.
         let forced = stored.iter().rposition(|(entry, _)| entry.is_force()).unwrap_or(0);
         stored[..forced].iter_mut().for_each(|(entry, _)| entry.force());
-        let (mut entries, mut order) = (Entries::default(), Order::default());
+        let (mut entries, mut order, mut requests) =
+            (Entries::default(), Order::default(), Requests::default());
         for (entry, time) in stored {
+            if entry.kind() == EntryKind::Requests {
+                requests.load(&entry);
+                continue;
+            }
             order.note_stored(&entry, time, &entries);
             entries.add(entry);
         }
@@ -232,6 +241,7 @@ impl Journal {
             let told = [EntryKind::Verdict, EntryKind::Dismissed]
                 .map(|kind| inner.entries.get(&StepPath::default(), kind));
             told.into_iter().flatten().for_each(|entry| entries.add(entry.clone()));
+            inner.requests = requests;
             inner.inbox.start_at(news);
             inner.is_used |= entries.len() > 0;
             inner.verdict.load(entries.verdict(), had_verdict);
@@ -301,6 +311,7 @@ impl Journal {
         self.change(|inner| {
             let path = entry.path();
             inner.undecided.remove(&entry);
+            inner.requests.decide(&entry, is_stored == Some(true));
             inner.is_unsure |= is_stored.is_none();
             if is_stored == Some(false) {
                 inner.order.set_finish(&path, None, &inner.open);
@@ -434,6 +445,7 @@ impl Journal {
     pub(crate) fn end_attempt(&self, step: u64, path: &StepPath, has_succeeded: bool) {
         self.change(|inner| {
             let ended = inner.open.end_attempt(step);
+            self.end_requests(inner, ended.iter().map(|(_, path)| path).chain([path]));
             inner.note_ended(ended);
             if !has_succeeded {
                 inner.way.excuse(path);
@@ -460,6 +472,7 @@ impl Journal {
     pub(crate) fn end(&self, step: u64) {
         let had_signal = self.change(|inner| {
             let ended = inner.open.end(step);
+            self.end_requests(inner, ended.iter().map(|(_, path)| path));
             inner.note_ended(ended);
             inner.way.end_step(step);
             inner.stopwatches.close(step, Instant::now());

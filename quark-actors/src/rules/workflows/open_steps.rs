@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use quark_core::host::Asker;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
@@ -18,7 +19,7 @@ use crate::persist::StoredState;
 pub(crate) const JOB: u64 = 0;
 
 /// The job, or one attempt of a step, as the place in which steps begin.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Level {
     step: u64,
     attempt: u32,
@@ -27,6 +28,16 @@ pub(crate) struct Level {
 impl Level {
     pub(crate) fn step(self) -> u64 {
         self.step
+    }
+
+    pub(crate) fn asker(self) -> Asker {
+        (self.step, self.attempt)
+    }
+}
+
+impl From<Asker> for Level {
+    fn from((step, attempt): Asker) -> Self {
+        Self { step, attempt }
     }
 }
 
@@ -114,7 +125,7 @@ struct Step {
     /// The option for which it can have none.
     takes_none: Option<&'static str>,
     activity: Activity,
-    /// Its own code has stored a turn or made a call.
+    /// Its own code has stored a turn.
     has_effects: bool,
     has_used_key: bool,
     /// The code of this attempt has ended, and only waits for the inner steps that other tasks are in.
@@ -321,11 +332,11 @@ impl OpenSteps {
         }
     }
 
-    /// Records calls or a turn. They are the job's own if no step works. Beside several steps, nobody knows whose they are.
+    /// Records calls with a key, or else a turn. They are the job's own if no step works. Beside several steps, nobody knows whose they are.
     pub(super) fn add_effect(&mut self, has_key: bool) {
         let number = self.working.first().copied().unwrap_or(JOB);
         if let Some(step) = self.steps.get_mut(&number).filter(|_| self.working.len() <= 1) {
-            (step.has_effects, step.has_used_key) = (true, step.has_used_key || has_key);
+            *(if has_key { &mut step.has_used_key } else { &mut step.has_effects }) = true;
         }
     }
 
@@ -508,6 +519,11 @@ impl OpenSteps {
         false
     }
 
+    /// Returns true while a step is open within a level.
+    pub(super) fn has_inner(&self, level: Level) -> bool {
+        self.steps.get(&level.step).is_some_and(|step| !step.inner.is_empty())
+    }
+
     pub(super) fn path_of(&self, level: Level) -> Option<&StepPath> {
         self.steps.get(&level.step).map(|step| &step.path)
     }
@@ -550,7 +566,7 @@ impl OpenSteps {
         self.steps.get(&number.unwrap_or(JOB)).is_some_and(|step| step.has_used_key)
     }
 
-    /// Returns true if the code around a wait has done something that it will do again.
+    /// Returns true if the code around a wait has stored a turn, which it will do again.
     pub(super) fn has_effects_around(&self, mut number: u64) -> bool {
         while let Some(outer) = self.steps.get(&number).filter(|_| number != JOB).map(|step| step.outer) {
             if self.steps.get(&outer).is_some_and(|outer| outer.has_effects) {

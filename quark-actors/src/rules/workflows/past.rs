@@ -35,7 +35,7 @@ impl Aside {
         self.0
     }
 
-    fn counts_at(self, depth: usize) -> bool {
+    pub(super) fn counts_at(self, depth: usize) -> bool {
         depth < u64::BITS as usize && self.0 >> depth & 1 == 0
     }
 }

@@ -2344,7 +2344,7 @@ FROM quark.job j, LATERAL (
         (array_agg(substr(note, 1, 3)) FILTER (WHERE kind = 'mark'))[1] AS mark,
         max(number) FILTER (WHERE kind = 'asked') AS asked, max(number) FILTER (WHERE kind IN ('granted', 'freed')) AS answered,
         convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
-    FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' AND kind <> 'signal' GROUP BY name) s
+    FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' AND kind NOT IN ('signal', 'requests') GROUP BY name) s
 WHERE j.number > 0;
 
 -- Returns the statement that creates an index for `state->>'field'` of `quark.states`, or for `state->'field'`. It is not run here,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Callable, Dict, NamedTuple, Optional, Tup
 from .. import _quark
 from .._runtime import configuration, requests
 from .._runtime.errors import ActivationFailedError, CallCancelledError, InvalidArgumentError, NotRunningError, QuarkError
-from .._runtime.owner import running
+from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
 from .refusals import own
@@ -325,7 +325,9 @@ class Turn:
         job, actor = self._job, self._actor
         self._job = self.purpose = None
         running.set(self._view)
-        requests.current.set(self._view.job.request)
+        level = running_step.get()
+        is_in_step = level is not None and level.job is self._view.job
+        requests.current.set(level.origin if is_in_step else self._view.job.request)
         self._view.forget_stored()
         if job is None:  # It was given up.
             return None

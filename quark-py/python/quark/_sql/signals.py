@@ -11,6 +11,7 @@ from typing import Any, Callable, NamedTuple, Optional
 from .. import _quark
 from .._runtime import logging
 from .._runtime.errors import InvalidArgumentError, QuarkError
+from .._runtime.requests import current
 from .._workflows.jobs import asked, job_info, signal_fields
 from . import eager_store, stand_in
 from .statements import Execute, Statement, explained
@@ -49,12 +50,14 @@ class Signal:
     def send_now(self, is_awaited: bool) -> Any:
         """Returns whether there was a job. The signal for one job raises an error instead."""
         stand_in.send_held_in_test()
-        actor_type, actor_id, job = self._to
+        (task, id, job), fields, origin = self._to, self._fields, current.get()
         if job is None:
-            return asked(
-                is_awaited, lambda bridge: self._jobs().signal_task(bridge, actor_type, actor_id, self._fields)
-            )
-        return asked(is_awaited, lambda bridge: self._jobs().job(job).signal(bridge, self._fields), lambda _: True)
+            return asked(is_awaited, lambda bridge: self._jobs().signal_task(bridge, task, id, fields, origin))
+        return asked(is_awaited, lambda bridge: self._jobs().job(job).signal(bridge, fields, origin), lambda _: True)
+
+    def recall(self, steps: _quark.Steps) -> tuple[_quark.Recordings, list[Optional[str]]]:
+        """Asks the journal of the running job for it, before a transaction sends it."""
+        return steps.recall_signal(self._to.actor_type, self._to.job or self._to.actor_id, self._fields)
 
     # ---- In PostgreSQL
 

@@ -90,8 +90,6 @@ def _location(listed: list[PreparedStart[Any]]) -> stores.Location:
     """All tasks of a process have one store. The look for each name warns if its worker has another."""
     if turns.running_transaction() is None and not turns.is_left_over():
         messages.check_is_outside_of_turns("quark.start_many")
-    for task in {id(start._task): start._task for start in listed}.values():
-        task._note_start()
     return {name: stores.location(name) for name in {start._task.name for start in listed}}.popitem()[1]
 
 

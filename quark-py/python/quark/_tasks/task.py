@@ -23,7 +23,6 @@ from .._sql import outbox, stand_in, turns
 from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, TaskWithJobs, asked
-from .._workflows.step_levels import note_effect
 from . import eager, schedules, signalling
 from .current import DirectCall, context_for_start
 from .definition import METHOD, Definition, defined, started
@@ -280,13 +279,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         if stores.framework is not None:
             values, names = stores.framework.plain(tuple(values)), stores.framework.plain(dict(names))
         message = outbox.Message.of(self, values, names, has_handle=True)
-        self._note_start()
         return message, stores.location(self.name)
-
-    def _note_start(self) -> None:
-        """Tells the running job of a start that its replay would repeat."""
-        if self._key is None and self._terms.options.get("if_exists", "queue") == "queue":
-            note_effect(f"starts {self.name}")
 
     def _store(self, location: stores.Location, message: outbox.Message, is_awaited: bool) -> Any:
         def ask(bridge: Any) -> Any:

@@ -30,7 +30,7 @@ from .._values import shapes
 from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
 from . import progress
-from .step_levels import holds_slot, note_effect
+from .step_levels import holds_slot
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -214,8 +214,6 @@ def signal_fields(name: str, value: object, key: Optional[str]) -> tuple[str, by
     except Exception as error:
         raise TypeError(f"value={shortened(value)}: cannot be stored: {problem(error)}") from error
     _quark.check_signal(fields)
-    if key is None:
-        note_effect(f"sends the signal {name!r}")
     return fields
 
 
@@ -312,7 +310,7 @@ class JobHandle(NamesJob, Generic[_Result]):
         Raises :class:`InvalidArgumentError` if the job has ended.
         """
         fields = signal_fields(name, value, idempotency_key)
-        answer: Awaitable[None] = asked(self._is_awaited, lambda bridge: self._find().signal(bridge, fields))
+        answer: Awaitable[None] = asked(self._is_awaited, lambda to: self._find().signal(to, fields, current.get()))
         return answer
 
     def cancel(self) -> Awaitable[None]:

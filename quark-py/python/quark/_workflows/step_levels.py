@@ -102,6 +102,12 @@ class Level:
         #: Gets the name of each that is about to begin, and may raise to prevent that.
         self.before_step: Optional[Callable[[str], None]] = None
 
+    @functools.cached_property
+    def origin(self) -> Optional[_quark.Scope]:
+        """The context of its code's requests, by which the journal tells them from those of other levels."""
+        request = self.job.request
+        return None if request is None else self.steps.scope(request)
+
     @property
     def outermost(self) -> "Level":
         return self._chain[-1] if self._chain else self
@@ -280,14 +286,20 @@ def current_step() -> Optional[CurrentStep]:
     return None if level is None else level.step
 
 
+def running_steps() -> Optional[_quark.Steps]:
+    """Returns those of the job or the step to which the running code belongs; None within a turn."""
+    view, level = _job_view(), running_step.get()
+    if view is None or view.job.actor_id is None:
+        return None
+    return level.steps if level is not None and level.job is view.job else view.job.steps()
+
+
 def is_replaying() -> bool:
     """Returns whether the running code of a job only repeats what an earlier run has done, on its way to a stored
     step.
     """
-    view, level = _job_view(), running_step.get()
-    if view is None or view.job.actor_id is None:
-        return False
-    return (level.steps if level is not None and level.job is view.job else view.job.steps()).is_replaying
+    steps = running_steps()
+    return steps is not None and steps.is_replaying
 
 
 def skip_replayed(record: "logging.LogRecord") -> bool:

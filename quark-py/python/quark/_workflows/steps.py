@@ -435,6 +435,7 @@ class Step(_Entry[_Result]):
         """`given` is the result of a child, and None for an attempt."""
         level, before = self._level_of_attempt(step), contextvars.copy_context()
         token, level.thread = running_step.set(level), threading.get_ident()
+        outer_origin = requests.current.set(level.origin)
         try:
             if given is not None:
                 return cast(CallWork, self._work).encoded_from_child(step, given, self._results)
@@ -449,6 +450,7 @@ class Step(_Entry[_Result]):
             return self._failed(level, error)
         finally:
             running_step.reset(token)
+            requests.current.reset(outer_origin)
             # The function of an `async def` job's step has a context of its own. This one has the job's.
             for name in contexts.set_since(before):
                 text = (
@@ -521,6 +523,7 @@ class Step(_Entry[_Result]):
         has_succeeded = False
         level.task = id(_asynchronous()[0].current_task(loop))
         running_step.set(level)  # The context is that of the attempt's own task.
+        requests.current.set(level.origin)
         try:
             try:
                 result = await self._work.run(step, self._results)

@@ -10,7 +10,7 @@ from django.db import connections, transaction
 from django.utils.functional import Promise
 
 from .. import _quark
-from .._workflows.step_levels import is_in_atomic_task
+from .._workflows.step_levels import is_in_atomic_task, running_steps
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._silo import stores
@@ -131,6 +131,16 @@ class Django:
                 text = "a signal is sent at once, and even if the transaction on %r is rolled back; use transaction.on_commit"
                 warn_once(f"signal beside {other.alias}", text, other.alias)
             return None
+        if (steps := running_steps()) is None:
+            return self._signal_in(connection, signal, send)
+        recordings, [known] = signal.recall(steps)
+        if known is not None:
+            return bool(known)
+        is_found = self._signal_in(connection, signal, send)
+        _record(connection, recordings, ["1" if is_found else ""])
+        return is_found
+
+    def _signal_in(self, connection: Any, signal: Signal, send: Optional[Execute]) -> bool:
         execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
         is_for_server = not is_held and stand_in.current() is None and eager.runner() is None
         if is_for_server and _has_store(connection) and signal.is_possible(execute):
@@ -214,11 +224,36 @@ def _connection_for_sending() -> Any:
 
 
 def _send(message: Message) -> Optional[str]:
+    def send(_: Batch) -> list[str]:
+        if _is_stored_after_commit(connection, message):
+            jobs = _checked_jobs_for(message)
+            Batch.of_one(message).look_up(lambda: jobs)
+        return [_send_checked(connection, message) or ""]
+
     connection = _connection_for_sending()
-    if _is_stored_after_commit(connection, message):
-        jobs = _checked_jobs_for(message)
-        Batch.of_one(message).look_up(lambda: jobs)
-    return _send_checked(connection, message)
+    return _send_once(connection, Batch.of_one(message), send)[0] or None
+
+
+def _send_once(connection: Any, batch: Batch, send: Callable[[Batch], list[str]]) -> list[str]:
+    """Sends what no earlier run of the running job has committed. Returns the ids of all jobs."""
+    if (steps := running_steps()) is None:
+        return send(batch)
+    recordings, known = steps.recall_letters([message.fields()[::2] for message in batch.messages])
+    new = [position for position, job in enumerate(known) if job is None]
+    if len(new) < len(known):
+        batch = Batch([batch.messages[position] for position in new], [batch.ids[position] for position in new])
+    jobs = send(batch) if new else []
+    _record(connection, recordings, jobs)
+    sent = iter(jobs)
+    return [next(sent) if job is None else job for job in known]
+
+
+def _record(connection: Any, recordings: _quark.Recordings, answers: list[str]) -> None:
+    """Django has no hook for a transaction that is managed by hand, so a replay repeats its requests."""
+    if _is_held(connection) or not _has_transaction(connection):
+        recordings.record(answers)
+    elif connection.in_atomic_block:
+        _internals.on_commit(connection, lambda: recordings.record(answers))
 
 
 def _send_checked(connection: Any, message: Message) -> Optional[str]:
@@ -231,13 +266,17 @@ def _send_checked(connection: Any, message: Message) -> Optional[str]:
 
 def _send_many(batch: Batch) -> Optional[list[str]]:
     connection = _connection_for_sending()
-    is_in_test = _is_held(connection) or stand_in.current() is not None
-    is_after_commit = _is_stored_after_commit(connection, first := batch.messages[0])
+    is_after_commit = _is_stored_after_commit(connection, batch.messages[0])
     if is_after_commit and not _has_transaction(connection):
         return None
+    return _send_once(connection, batch, lambda new: _send_batch(connection, new, is_after_commit))
+
+
+def _send_batch(connection: Any, batch: Batch, is_after_commit: bool) -> list[str]:
+    is_in_test = _is_held(connection) or stand_in.current() is not None
     if is_in_test or is_after_commit:
         if is_after_commit:
-            store = _checked_jobs_for(first)
+            store = _checked_jobs_for(batch.messages[0])
             batch.look_up(lambda: store)
         else:
             batch.check()

@@ -33,6 +33,7 @@ CLASSES: frozenset[type] = frozenset(
         _quark.Pages,
         _quark.Parts,
         _quark.Receipt,
+        _quark.Recordings,
         _quark.Request,
         _quark.Savepoint,
         _quark.Scope,

@@ -1,0 +1,324 @@
+"""A replay repeats no start, signal, message or call that a step or a wait has followed."""
+
+import asyncio
+import contextlib
+import itertools
+import logging
+
+import pytest
+
+import quark
+from boxes import Closed, runs
+from boxes import each_store, fresh  # noqa: F401
+from flows import DAY
+from quark.testing import Cluster
+from support import LIMIT, eventually
+
+SOON = quark.Retry(attempts=3, pauses=(0.01, 0.01))
+
+
+class Purse(quark.Actor[int]):
+    async def credit(self, how: str) -> int:
+        runs.append(how)
+        self.state += 1
+        return self.state
+
+    async def refuse_at_first(self) -> None:
+        runs.append("asked")
+        if runs.count("asked") == 1:
+            raise Closed(since=7)
+
+    async def fail_at_first(self) -> None:
+        runs.append("asked")
+        if runs.count("asked") == 1:
+            raise ConnectionError("away")
+
+    async def page(self, size: int) -> str:
+        runs.append("page")
+        return "x" * size
+
+
+PURSE = quark.ref(Purse, "ann")
+
+
+@quark.task
+def recorded_mail(text: object) -> None:
+    runs.append(text)
+
+
+@quark.task
+async def recorded_ballot() -> list:
+    return [await quark.until(f"vote {number}", signal="vote", timeout=9 * DAY) for number in range(3)]
+
+
+def nothing() -> None:
+    pass
+
+
+async def played(test_cluster, task, days=3, **options):
+    """Runs a job of the task for some days. Returns its result or, if it has none, its info."""
+
+    async def settle() -> None:
+        with contextlib.suppress(quark.HandlerFailedError):  # It reports a failed attempt, and a held job.
+            await test_cluster.settle()
+
+    async with test_cluster.silo("a", tasks=[task, recorded_mail, recorded_ballot], actors=[Purse], **options):
+        job = await task.astart()
+        for _ in range(days):
+            await settle()
+            await test_cluster.advance(DAY + 1)
+        await settle()
+        info = await job.info()
+        return await job.result(LIMIT) if info.status == "done" else info
+
+
+async def test_each_kind_of_request_is_made_once_and_keeps_its_answer(quark_cluster, each_store, caplog):
+    answers = []
+
+    @quark.task
+    async def asks_all() -> list:
+        ballot = await recorded_ballot.using(id=1).astart()
+        jobs = [await recorded_mail.astart("twice") for _ in range(2)]
+        jobs += await quark.astart_many(recorded_mail.prepare(text) for text in ("one", "other"))
+        await quark.enqueue(quark.ref(Purse, "bob").credit, "message")
+        await ballot.signal("vote", 1)
+        is_found = await recorded_ballot.using(id=1).asignal("vote", 2)
+        answers.append(([job.id for job in jobs], is_found, await PURSE.credit("call")))
+        for night in range(2):
+            await quark.sleep(f"night {night}", DAY)
+        await ballot.signal("vote", 3)
+        steps = await asks_all.ajob(quark.current_job().id).steps()
+        return [ballot.id, [step.name for step in steps]]
+
+    async with quark_cluster.silo("a", tasks=[asks_all, recorded_mail, recorded_ballot], actors=[Purse], **each_store):
+        job = await asks_all.astart()
+        for _ in range(2):
+            await quark_cluster.settle()
+            await quark_cluster.advance(DAY + 1)
+        ballot, steps = await job.result(LIMIT)
+        assert await recorded_ballot.ajob(ballot).result(LIMIT) == [1, 2, 3]
+    assert sorted(runs) == ["call", "message", "one", "other", "twice", "twice"]
+    assert len(answers) == 3 and answers[0] == answers[1] == answers[2] and len(set(answers[0][0])) == 4
+    assert steps == ["night 0", "night 1"]
+    assert [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING] == []
+
+
+async def test_a_def_task_and_an_outer_step_repeat_nothing():
+    def outer() -> None:
+        recorded_mail.start("same")
+        quark.sleep("inner", DAY).blocking()
+
+    @quark.task
+    def nested() -> None:
+        quark.step("outer", outer).blocking()
+        recorded_mail.start("same")
+        quark.sleep("night", DAY).blocking()
+
+    async with Cluster(restart_jobs=True) as cluster:
+        assert await played(cluster, nested) is None
+    assert runs == ["same", "same"]
+
+
+async def test_a_loop_that_polls_an_actor_sees_each_new_answer(quark_cluster):
+    @quark.task
+    async def polls() -> list:
+        seen = []
+        while 3 not in seen:
+            seen.append(await PURSE.credit("poll"))
+            await quark.sleep(f"night {len(seen)}", DAY)
+        return seen
+
+    assert await played(quark_cluster, polls) == [1, 2, 3]
+    assert len(runs) == 3
+
+
+async def test_a_branch_that_ends_beside_a_wait_is_recorded_at_the_suspension(quark_cluster):
+    async def remind() -> None:
+        await quark.sleep("one day", DAY)
+        await recorded_mail.astart("reminder")
+
+    async def both() -> None:
+        await asyncio.gather(remind(), quark.sleep("two days", 2 * DAY))
+
+    @quark.task
+    async def reminds() -> None:
+        await both()
+        await quark.step("again", both)
+
+    assert await played(quark_cluster, reminds, days=4) is None
+    assert runs == ["reminder"] * 2
+
+
+async def test_a_retry_repeats_what_follows_the_last_step_and_what_a_plain_step_asks(quark_cluster):
+    async def plain() -> None:
+        await recorded_mail.astart("in a step")
+        if quark.current_step().attempt == 1:
+            raise ConnectionError("away")
+
+    @quark.task(retry=SOON)
+    async def retried() -> None:
+        await recorded_mail.astart("before")
+        await quark.step("plain", plain)
+        await recorded_mail.astart("after")
+        if quark.current_job().attempt == 1:
+            raise ConnectionError("away")
+
+    assert await played(quark_cluster, retried, days=1) is None
+    assert sorted(runs) == ["after", "after", "before", "in a step", "in a step"]
+
+
+async def test_a_task_without_steps_loses_no_start_in_a_retry(quark_cluster):
+    @quark.task(retry=SOON)
+    def rings() -> None:
+        for text in ("ring", "ring", quark.current_job().attempt):
+            recorded_mail.start(text)
+        if quark.current_job().attempt == 1:
+            raise ConnectionError("away")
+
+    assert await played(quark_cluster, rings, days=1) is None
+    assert sorted(runs, key=str) == [1, 2, *["ring"] * 4]
+
+
+async def test_an_error_is_replayed_if_the_code_has_gone_on_from_it(quark_cluster):
+    @quark.task
+    async def handles() -> int:
+        since = None
+        try:
+            await PURSE.refuse_at_first()
+        except Closed as refusal:
+            since = refusal.since
+        await quark.sleep("night", DAY)
+        return since
+
+    assert await played(quark_cluster, handles) == 7
+    assert runs == ["asked"]
+
+
+async def test_an_error_that_fails_the_attempt_is_not_replayed(quark_cluster):
+    async def slow() -> None:
+        await asyncio.sleep(0.1)
+
+    @quark.task(retry=SOON)
+    async def fails() -> None:
+        failure, _ = await asyncio.gather(PURSE.fail_at_first(), quark.step("slow", slow), return_exceptions=True)
+        if failure is not None:
+            raise failure
+
+    assert await played(quark_cluster, fails, days=1) is None
+    assert runs == ["asked", "asked"]
+
+
+@pytest.mark.parametrize("size", [3, 10_000], ids=["small", "large"])
+async def test_the_order_within_a_set_does_not_count(quark_cluster, size):
+    turns = itertools.count()
+
+    @quark.task(strict=True)
+    async def shuffles() -> None:
+        await recorded_mail.astart(list(range(size))[:: (-1) ** next(turns)])
+        await quark.sleep("night", DAY)
+
+    assert await played(quark_cluster, shuffles) is None
+    assert len(runs) == 1 and next(turns) == 2
+
+
+async def test_a_request_that_a_replay_leaves_out_takes_no_later_one_away(quark_cluster):
+    @quark.task
+    async def guarded() -> None:
+        for night in range(3):
+            if not quark.is_replaying():
+                await recorded_mail.astart("ping")
+            await quark.sleep(f"night {night}", DAY)
+
+    assert await played(quark_cluster, guarded) is None
+    assert runs == ["ping"] * 3
+
+
+@pytest.mark.parametrize("is_within_step", [False, True], ids=["in the job", "in an outer step"])
+@pytest.mark.parametrize("kind", ["start of recorded_mail", "call of Purse.credit"])
+async def test_other_arguments_in_the_past_hold_the_job(quark_cluster, kind, is_within_step):
+    tokens = map(str, itertools.count())
+
+    async def body() -> None:
+        try:
+            await (PURSE.credit if "call" in kind else recorded_mail.astart)(next(tokens))
+        except Exception:
+            runs.append("handled")
+        await quark.sleep("night", DAY)
+
+    @quark.task(strict=True)
+    async def drifts() -> None:
+        await (quark.step("outer", body) if is_within_step else body())
+
+    info = await played(quark_cluster, drifts)
+    assert info.status == "waiting" and f"the {kind} is new or has other arguments" in info.error
+    assert runs == ["0"]
+
+
+async def test_force_lets_a_new_request_in_the_past_be_made(quark_cluster):
+    texts = ["old"]
+
+    @quark.task(strict=True)
+    def deployed() -> None:
+        for text in texts:
+            recorded_mail.start(text)
+        quark.sleep("night", DAY).blocking()
+
+    async def is_held() -> bool:
+        return bool((await job.info()).error)
+
+    async with quark_cluster.silo("a", tasks=[deployed, recorded_mail]):
+        job = await deployed.astart()
+        await quark_cluster.settle()
+        texts.append("new")
+        await quark_cluster.advance(DAY + 1)
+        await eventually(is_held)
+        assert runs == ["old"]
+        await asyncio.to_thread(job._find().retry, None, True)
+        await job.result(LIMIT)
+        await quark_cluster.settle()
+    assert runs == ["old", "new"]
+
+
+async def test_without_strict_a_new_request_in_the_past_is_made(quark_cluster):
+    tokens = itertools.count()
+
+    @quark.task(strict=False)
+    async def lenient() -> None:
+        await recorded_mail.astart(next(tokens))
+        await quark.sleep("night", DAY)
+
+    assert await played(quark_cluster, lenient) is None
+    assert runs == [0, 1]
+
+
+async def test_a_call_whose_answer_the_code_has_given_up_holds_no_job(quark_cluster):
+    @quark.task(strict=True)
+    async def impatient() -> None:
+        call = asyncio.ensure_future(quark.ref("Absent", 1).wait())
+        await asyncio.sleep(0)
+        call.cancel()
+        with contextlib.suppress(asyncio.CancelledError, quark.QuarkError):
+            await call
+        await quark.sleep("night", DAY)
+
+    assert await played(quark_cluster, impatient) is None
+
+
+async def test_large_answers_are_recorded_up_to_a_limit(quark_cluster, each_store):
+    async def read(pages: int) -> None:
+        for _ in range(pages):
+            await PURSE.page(3_500_000)
+
+    @quark.task
+    async def reads() -> str:
+        await read(2)
+        await quark.sleep("night", DAY)
+        assert len(await reads.ajob(quark.current_job().id).steps()) == 1
+        await quark.step("plain", read, 10)
+        await read(10)
+        with pytest.raises(quark.StepFailed) as failure:
+            await quark.step("too late", nothing)
+        return str(failure.value)
+
+    assert "more than 32 MiB" in await played(quark_cluster, reads, days=1, **each_store)
+    assert len(runs) == 22
