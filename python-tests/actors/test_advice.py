@@ -48,32 +48,6 @@ async def test_a_set_without_an_order_is_reported(quark_cluster, caplog, functio
     assert ["pass a list" in line for line in advice(caplog)] == [True] * warnings
 
 
-@pytest.mark.parametrize("losers", ["cancelled late", "awaited again"])
-async def test_a_signal_that_comes_while_the_winner_is_handled_arrives_or_is_reported(quark_cluster, caplog, losers):
-    async def account() -> None:
-        waits = {}
-        for number in range(9):
-            for name in ("deposit", "withdraw", "close"):
-                waits[name] = waits.get(name) or create_task(quark.until(f"{name} {number}", signal=name))
-            done, pending = await asyncio.wait(waits.values(), return_when=FIRST_COMPLETED)
-            for name in (wait.result() for wait in done):
-                if name == "close":
-                    return
-                del waits[name]
-                await quark.step(f"handle {name}", effect, name)
-                await quark.until(f"handled {name}")
-            if losers == "cancelled late":
-                waits.clear()
-                for wait in pending:
-                    wait.cancel()
-
-    await run(quark_cluster, account, "deposit", "withdraw", "handled deposit", "handled withdraw", "close")
-    if losers == "awaited again":
-        assert (effects, advice(caplog)) == (["deposit", "withdraw"], [])
-    else:
-        assert ["the signal 'withdraw'" in line for line in advice(caplog)] == [True]
-
-
 async def test_a_stop_that_races_a_coroutine_with_steps_is_reported(quark_cluster, caplog):
     async def refund():
         await quark.until("approved")

@@ -217,15 +217,6 @@ async def test_a_step_that_a_long_timeout_of_the_code_has_cancelled_does_not_run
     assert (results, runs) == ([None], ["slow provider", "other provider"]) and len(beginnings) > 1
 
 
-async def test_a_timeout_of_asyncio_around_a_wait_is_live_code_that_is_warned_of(quark_cluster, silo, caplog):
-    async def script(self):
-        await asyncio.wait_for(quark.until("approved"), DAY)
-
-    await start(silo, script)
-    await quark_cluster.advance(hours=1)
-    await until("it is logged", lambda: "code outside of its steps may still run" in caplog.text)
-
-
 async def test_a_cancelled_wait_goes_on_if_new_code_no_longer_cancels_it(quark_cluster, silo):
     async def script(self):
         pause = asyncio.create_task(quark.sleep("pause", 3 * DAY))

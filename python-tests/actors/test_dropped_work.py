@@ -12,38 +12,6 @@ def warnings(caplog, words):
     return [record.getMessage() for record in caplog.records if words in record.getMessage()]
 
 
-@pytest.mark.parametrize("is_cancelled", [True, False])
-async def test_a_step_after_a_cancellation_is_named_but_none_after_a_suspension(quark_cluster, caplog, is_cancelled):
-    began, tried = asyncio.Event(), []
-
-    async def copy() -> None:
-        began.set()
-        await asyncio.Event().wait()
-
-    @quark.task
-    async def copying() -> None:
-        try:
-            await (quark.step("copy", copy) if is_cancelled else quark.until("copied"))
-        except asyncio.CancelledError:
-            tried.append(True)
-            await quark.step("mark the row", tried.append, "marked")
-            raise
-
-    async with quark_cluster.silo("a", tasks=[copying]):
-        job = await copying.astart()
-        if is_cancelled:
-            await began.wait()
-            await job.cancel()
-            await until("the warning", lambda: warnings(caplog, "mark the row"))
-            [warning] = warnings(caplog, "mark the row")
-            assert job.id in warning and ".undo" in warning
-        else:
-            await quark_cluster.advance(60)
-            await job.signal("copied")
-            await job.result(LIMIT)
-    assert tried == [True] and len(warnings(caplog, "mark the row")) == is_cancelled
-
-
 @quark.task
 async def dunning() -> None:
     await quark.sleep("patience", 3600)

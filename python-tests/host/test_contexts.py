@@ -83,7 +83,7 @@ async def test_a_step_of_an_async_job_sees_the_context_of_its_job_and_never_chan
         assert await (await greet.astart()).result(LIMIT) == ["of the job"] * 2
 
 
-async def test_a_step_of_a_def_job_is_warned_of_what_a_replay_will_not_set(caplog):
+async def test_neither_does_a_step_of_a_def_job():
     @quark.task
     def greet() -> list:
         language.set("of the job")
@@ -91,6 +91,4 @@ async def test_a_step_of_a_def_job_is_warned_of_what_a_replay_will_not_set(caplo
         return [quark.step("switch", switch).blocking(), language.get()]
 
     async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", tasks=[greet]):
-        assert await (await greet.astart()).result(LIMIT) == ["of the job", "of a step"]
-    (warning,) = (text for text in caplog.messages if "context variable" in text)
-    assert "the step 'switch' of greet has set the context variable 'language'" in warning
+        assert await (await greet.astart()).result(LIMIT) == ["of the job"] * 2

@@ -3,6 +3,7 @@
 
 mod attempts;
 mod call_or_child;
+mod clean_up;
 mod dry_run;
 mod fate;
 mod others;
@@ -102,6 +103,8 @@ struct Shared {
     /// For a call, from its first attempt on.
     call_key: OnceLock<StepKey>,
     began: Instant,
+    /// The one on which it has begun.
+    thread: std::thread::ThreadId,
     is_over: watch::Sender<bool>,
 }
 
@@ -156,6 +159,7 @@ impl Step {
             is_only_promised: AtomicBool::new(false),
             call_key: OnceLock::new(),
             began,
+            thread: std::thread::current().id(),
             is_over,
         })))
     }
@@ -176,10 +180,12 @@ impl Step {
                 biased;
                 () = this.journal().closed() => Err(this.job().cancelled_error()),
                 _ = is_over.wait_for(|is_over| *is_over) => Err(this.job().cancelled_error()),
+                () = this.journal().cancels(&this.path) => Err(this.job().cancelled_error()),
                 next = this.next(report) => next,
             };
             next.inspect_err(|error| {
                 if error.kind() == ErrorKind::Cancelled {
+                    this.journal().tell_of_cancellation(this.thread);
                     this.end();
                 }
             })
@@ -311,7 +317,11 @@ impl Step {
                     biased;
                     _ = is_over.changed() => {}
                     () = journal.leaving() => return this.halt().await,
-                    () = journal.gets_verdict() => return this.go_on().await,
+                    () = journal.gets_verdict() => return tokio::select! {
+                        biased;
+                        () = journal.cancels(&this.path) => Err(this.job().cancelled_error()),
+                        result = this.go_on() => result,
+                    },
                     () = journal.new_entry(this.number) => {}
                 }
             }
@@ -580,6 +590,9 @@ impl Shared {
             if let Some(entry) = self.entry(EntryKind::Outcome).filter(|_| self.plan.kind != StepKind::Race) {
                 return self.give(entry.outcome()).await;
             }
+            if self.journal().needs_clean_up() && Box::pin(self.meet_clean_up()).await? {
+                return self.go_on().await.map(|()| Next::Done(Bytes::new()));
+            }
             let next = match self.plan.kind {
                 StepKind::Sleep(time) => {
                     Box::pin(self.sleep(self.start_of_wait() + time.min(Clock::MAX_ADVANCE))).await?
@@ -633,7 +646,7 @@ impl Shared {
     /// for as long as that took before, and while the run passes stored steps. If it is still there then, this run takes another way.
     async fn outwait_cancellation(&self, mark: Mark) -> Result<()> {
         let (journal, mut passed) = (self.journal(), None);
-        let is_needed = journal.entries(|entries| entries.leads_to_unsettled(&self.path));
+        let is_needed = journal.entries(|entries| entries.leads_to_unsettled(&self.path)) || self.cleans_up();
         let expected = self.began + journal.entries(|entries| entries.time_until_cancellation(&self.path));
         while mark.is_cancellation()
             && !self.plan.holds_thread
@@ -680,8 +693,9 @@ impl Shared {
         if journal.is_pausing() && !journal.is_leaving() {
             self.job().leave();
         }
-        let must_halt =
-            || journal.is_leaving() || journal.verdict().is_some() && journal.entries(Entries::is_settled);
+        let only_ends =
+            || journal.entries(Entries::is_settled) && !journal.replays_for_clean_up() && !self.cleans_up();
+        let must_halt = || journal.is_leaving() || journal.verdict().is_some() && only_ends();
         if !must_halt() {
             self.journal().take_place().await;
         }
@@ -752,7 +766,10 @@ impl Shared {
     }
 
     async fn restart_in_rehearsal(&self) {
-        if self.job().rehearsal().is_some() && !self.journal().is_leaving() {
+        if self.job().rehearsal().is_some()
+            && !self.journal().is_leaving()
+            && !self.journal().needs_clean_up()
+        {
             let began = Instant::now();
             while self.job().left_out().is_some()
                 && began.elapsed() < CATCHING_UP

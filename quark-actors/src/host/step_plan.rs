@@ -81,6 +81,8 @@ pub struct StepPlan {
     pub spares_undos: bool,
     /// Steps with the same number are awaited together: the job's code goes on only when all have succeeded, or one has failed.
     pub group: Option<u64>,
+    /// Whether it belongs to the clean-up of a [cancelled](super::Steps::needs_clean_up) job. By default, it does once the code has learned of that.
+    pub cleans_up: Option<bool>,
     /// The file and the line of the program, for a warning.
     pub place: String,
     /// Its arguments in any form, if they are [compared](super::Steps::compares_arguments).
@@ -108,6 +110,7 @@ impl StepPlan {
             holds_thread,
             frees_thread: false,
             group: None,
+            cleans_up: None,
             spares_undos,
             place,
             arguments,

@@ -1,6 +1,7 @@
 //! The place in a job where steps begin.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quark_core::host::{Asked, Asker, Recall, RequestScope, RetryAdvice};
 use quark_core::{BoxFuture, Error, ErrorKind, Result};
@@ -56,7 +57,7 @@ impl Steps {
 
     /// Enters a step in the journal. Returns its number, its path, and the message that starts its child.
     pub(super) fn enter(&self, plan: &mut StepPlan) -> Result<(u64, StepPath, Option<OutgoingMessage>)> {
-        self.job().check_may_take_turn().inspect_err(|_| self.warn_if_cancelled(plan))?;
+        self.job().check_is_open()?;
         if RequestScope::current().is_some_and(|scope| scope.is_in_turn()) {
             let message = format!(
                 "the step {:?} begins within a turn; steps and waits work only between turns",
@@ -74,25 +75,39 @@ impl Steps {
         let letter = plan.child.take_if(|_| plan.kind == StepKind::Child);
         let child = letter.map(|letter| child_of(self.job(), letter, plan)).transpose()?;
         let (number, path) = self.journal().begin(self.level, &plan.name, plan.takes_none())?;
+        self.journal().sort_step(&path, plan.cleans_up, plan.holds_thread);
         if plan.holds_thread {
             self.journal().block_thread();
         }
         Ok((number, path, child))
     }
 
-    /// Takes a step that the run has refused. After a cancellation, no later run begins it either.
-    fn warn_if_cancelled(&self, plan: &StepPlan) {
-        let job = self.job().stored_job();
-        let does_work =
-            matches!(plan.kind, StepKind::Function | StepKind::Turn | StepKind::Call | StepKind::Child);
-        let kind = || format!("too late {} {}", job.method(), plan.name.replace(char::is_numeric, ""));
-        if does_work
-            && self.journal().verdict().is_some_and(|verdict| verdict.kind() == ErrorKind::Cancelled)
-            && self.job().context().is_first_warning(&kind())
-        {
-            tracing::warn!(target: quark_core::HANDLER, id = %job.id(), step = &*plan.name,
-                "a step does not run, because its job is cancelled or has timed out; to clean up after that, give an earlier step a compensation with .undo");
-        }
+    /// Returns true if the job is cancelled or has timed out, and its clean-up is yet to come or under way.
+    #[must_use]
+    pub fn needs_clean_up(&self) -> bool {
+        self.journal().needs_clean_up() && !self.job().is_closed()
+    }
+
+    /// Returns true while the code of a job that is cancelled or has timed out may clean up.
+    #[must_use]
+    pub fn is_cleaning_up(&self) -> bool {
+        self.job().is_cleaning_up()
+    }
+
+    /// Precedes a start, a signal or a call of a run that is told to stop. `cleans_up` as in a [`StepPlan`].
+    ///
+    /// # Errors
+    /// `CANCELLED` if the run may not make it.
+    pub fn admit_request(&self, cleans_up: bool) -> Result<()> {
+        self.job().admit_request(cleans_up)
+    }
+
+    /// Says that the code of this job or attempt has failed, while other tasks are still in its steps. Their waits end as after
+    /// [`finish`](Self::finish). Returns the time that the host gives their running attempts, before it cancels them.
+    #[must_use]
+    pub fn fail(&self) -> Duration {
+        self.journal().finish(self.level);
+        self.job().code().grace()
     }
 
     /// Returns true in a test that restarts jobs, and compares the [arguments](StepPlan::arguments) of their steps.
@@ -276,7 +291,7 @@ impl Steps {
         self.level
     }
 
-    pub(super) fn job(&self) -> &Arc<Delivery> {
+    pub(crate) fn job(&self) -> &Arc<Delivery> {
         self.store.job()
     }
 

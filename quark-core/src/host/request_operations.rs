@@ -19,6 +19,17 @@ pub fn call_stopper(request: &crate::Request) -> impl FnOnce(crate::Error) + Sen
     move |error| run.into_iter().for_each(|run| run.cancel(error.clone()))
 }
 
+/// Sets the function that is asked before each call of a request's method, and may return an error for it.
+#[doc(hidden)]
+pub fn set_call_gate(
+    request: &crate::Request,
+    gate: impl Fn() -> Option<crate::Error> + Send + Sync + 'static,
+) {
+    if let Some(run) = request.method_run() {
+        run.set_gate(gate);
+    }
+}
+
 /// Records that the method of a request is a task.
 #[doc(hidden)]
 pub fn mark_as_task(request: &crate::Request) {

@@ -102,7 +102,7 @@ impl RequestScope {
     /// Returns the error of all further calls, once the method of this context was cancelled.
     #[must_use]
     pub fn cancellation(&self) -> Option<crate::Error> {
-        self.0.cancellation().cloned()
+        self.0.cancellation()
     }
 
     /// Returns the number of the turn in which this context was made.

@@ -68,12 +68,22 @@ pub(crate) struct MethodRun {
     cancellation: OnceLock<Error>,
     /// Only a job has one.
     recorder: OnceLock<Box<dyn Recorder>>,
+    gate: OnceLock<CallGate>,
+}
+
+/// Returns the error with which a single call is to fail.
+struct CallGate(Box<dyn Fn() -> Option<Error> + Send + Sync>);
+
+impl fmt::Debug for CallGate {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("CallGate")
+    }
 }
 
 impl MethodRun {
     pub(crate) fn new(turn: u64) -> Arc<Self> {
-        let (has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder) = Default::default();
-        Arc::new(Self { turn, has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder })
+        let (has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder, gate) = Default::default();
+        Arc::new(Self { turn, has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder, gate })
     }
 
     pub(crate) fn mark_as_task(&self) {
@@ -120,9 +130,13 @@ impl MethodRun {
         let _ = self.cancellation.set(error);
     }
 
-    /// Returns the error for the calls of a run that was cancelled and goes on.
-    pub(crate) fn cancellation(&self) -> Option<&Error> {
-        self.cancellation.get().filter(|_| !self.has_ended())
+    pub(crate) fn set_gate(&self, gate: impl Fn() -> Option<Error> + Send + Sync + 'static) {
+        let _ = self.gate.set(CallGate(Box::new(gate)));
+    }
+
+    /// Returns the error for a call of a run that was cancelled and goes on.
+    pub(crate) fn cancellation(&self) -> Option<Error> {
+        self.cancellation.get().cloned().or_else(|| (self.gate.get()?.0)()).filter(|_| !self.has_ended())
     }
 
     pub(crate) fn has_ended(&self) -> bool {

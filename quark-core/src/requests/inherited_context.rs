@@ -153,7 +153,7 @@ impl RequestContext {
             })
     }
 
-    pub(crate) fn cancellation(&self) -> Option<&Error> {
+    pub(crate) fn cancellation(&self) -> Option<Error> {
         self.lineage.as_ref()?.method_run.as_ref()?.cancellation()
     }
 
@@ -181,7 +181,7 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
             }
             let Some(lineage) = &current.lineage else { return Ok(current.deadline) };
             if let Some(error) = lineage.method_run.as_ref().and_then(|run| run.cancellation()) {
-                return Err(error.clone());
+                return Err(error);
             }
             if let Some(run) = &lineage.method_run
                 && CallKey::split(&envelope.encoding).is_some_and(|(_, key)| !key.is_made())

@@ -15,6 +15,7 @@ from ._runtime.parts import BlockingParts
 from ._runtime.requests import current
 from ._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
 from ._silo.base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
+from ._workflows.step_levels import admit_request
 
 __all__ = ["Client", "Membership", "Silo", "Transport"]
 
@@ -109,6 +110,7 @@ class _BlockingMethods(Base):
     ) -> Union[bytes, memoryview]:
         """Calls an actor, wherever it lives, and returns the reply; see :meth:`quark.Silo.call`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
+        admit_request()
         reply: Union[bytes, memoryview] = self._native.call(None, message, timeout, view, current.get(), idempotency_key, retry)
         return reply
 
@@ -145,6 +147,7 @@ class _BlockingMethods(Base):
         """Makes several calls at once and returns their replies in the same order; see
         :meth:`quark.Silo.call_many`.
         """
+        admit_request()
         return results_or_raise(self._native.call_many(None, calls, timeout, current.get()), return_exceptions)
 
     def notify(
@@ -166,6 +169,7 @@ class _BlockingMethods(Base):
 
     def send(self, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends an envelope to the owner of its actor and returns the response envelope."""
+        admit_request()
         response: Envelope = self._native.send(None, envelope, timeout, current.get())
         return response
 
@@ -285,5 +289,6 @@ class Transport(TransportBase):
 
     def send(self, target: str, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends a request envelope and returns the response envelope."""
+        admit_request()
         response: Envelope = self._native.send(None, target, envelope, timeout, current.get())
         return response

@@ -40,6 +40,7 @@ pub(crate) struct Plan<'py> {
     signal: Option<Bound<'py, PyAny>>,
     if_past: Option<String>,
     is_in_branch: bool,
+    cleans_up: bool,
 }
 
 /// Reads a `quark.Limit`.
@@ -85,6 +86,7 @@ impl Plan<'_> {
         let limits = self.limits.iter().map(limit).collect::<PyResult<Vec<_>>>()?;
         (plan.has_undo, plan.limit) = (self.has_undo, limits.into_iter().reduce(Limit::also));
         plan.child = self.child.map(|child| letter(child, inherited(self.origin.as_ref()))).transpose()?;
+        plan.cleans_up = Some(self.cleans_up);
         plan.call_timeout = time.filter(|_| kind == StepKind::Call);
         plan.signal = self.signal.map(|signal| args::text("signal", &signal)).transpose()?;
         plan.if_past = self.if_past.map(|choice| if choice == "skip" { IfPast::Skip } else { IfPast::Run });
@@ -224,6 +226,25 @@ impl Steps {
 
     fn finish(&self) {
         self.0.finish();
+    }
+
+    /// Returns the seconds that the running attempts get.
+    fn fail(&self) -> f64 {
+        self.0.fail().as_secs_f64()
+    }
+
+    fn admit_request(&self, py: Python<'_>, cleans_up: bool) -> PyResult<()> {
+        self.0.admit_request(cleans_up).or_raise(py)
+    }
+
+    #[getter]
+    fn needs_clean_up(&self) -> bool {
+        self.0.needs_clean_up()
+    }
+
+    #[getter]
+    fn is_cleaning_up(&self) -> bool {
+        self.0.is_cleaning_up()
     }
 
     fn declare_secrets(&self, places: Vec<String>) {

@@ -119,7 +119,7 @@ pub struct Selected {
     pub number: u64,
     /// Its error without what differs from job to job, or empty.
     pub cause: String,
-    /// It has sent undos.
+    /// It has sent undos, or has cleaned up.
     pub has_sent_undos: bool,
     /// The encoding, and the arguments if they were asked for.
     pub arguments: (String, Bytes),
@@ -133,7 +133,7 @@ impl From<&StoredJob> for Selected {
             retries: job.row().state.retries,
             number: job.row().number,
             cause: job.cause(),
-            has_sent_undos: record.has_sent_undos,
+            has_sent_undos: record.has_sent_undos || record.history.cleaned_up.is_some(),
             arguments: (body.encoding.clone(), body.arguments.clone()),
         }
     }

@@ -68,6 +68,9 @@ pub(crate) async fn obstacle(link: &StoreLink, job: &StoredJob, is_forced: bool)
             if row.record().has_sent_undos && !is_forced {
                 return needs_force(&format!("would fail again, because its child {child} has sent undos"));
             }
+            if row.history().cleaned_up.is_some() && !is_forced {
+                return needs_force(&format!("would fail again, because its child {child} has cleaned up"));
+            }
             if row.record().check_retry(true).is_ok() {
                 to_retry.push(row);
             }
@@ -79,7 +82,7 @@ pub(crate) async fn obstacle(link: &StoreLink, job: &StoredJob, is_forced: bool)
 /// What a retry would find among the children that it concerns, and beside them.
 #[derive(Default)]
 pub(crate) struct Family {
-    /// The retry would fail again, because one has sent undos.
+    /// The retry would fail again, because one has sent undos, or has cleaned up.
     pub(crate) has_undone_child: bool,
     /// One has succeeded, and a new job would repeat it.
     pub(crate) has_done_child: bool,
@@ -96,7 +99,7 @@ pub(crate) async fn family(link: &StoreLink, job: &StoredJob) -> Result<Family> 
         for row in
             children(link, &Retrial::new(&entries, &cause)).await?.into_iter().filter_map(|child| child.row)
         {
-            if row.record().has_sent_undos {
+            if row.record().has_sent_undos || row.history().cleaned_up.is_some() {
                 family.has_undone_child = true;
             } else {
                 to_retry.push(row);

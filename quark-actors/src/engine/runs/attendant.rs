@@ -79,16 +79,12 @@ impl Attendant<'_> {
             }
             drop(Box::pin(self.store.note_steps()).await);
         };
-        let leaving = async {
-            self.journal().left().await;
-            job.cancel(StopReason::Left);
-        };
         let watch = async {
             tokio::join!(
                 supervisor.keep_limits(),
                 probation,
                 first_step,
-                leaving,
+                self.end_when_left(),
                 self.withdraw_unless_begun(),
                 self.check_job(),
                 self.mark_cancelled_steps(),
@@ -104,7 +100,11 @@ impl Attendant<'_> {
                 () = job.until(|run| !matches!(run.state(), State::Queued | State::Running)) => {}
                 () = &mut watch => {}
             }
-            job.until(|run| *run.state() != State::Stopping).await;
+            tokio::select! {
+                biased;
+                () = job.until(|run| *run.state() != State::Stopping) => {}
+                () = async { Box::pin(self.attend_clean_up()).await }, if job.is_cleaning_up() => {}
+            }
         };
         tokio::select! {
             biased;
@@ -113,6 +113,17 @@ impl Attendant<'_> {
         }
         // What the method has left running gets no turn, and makes no call.
         job.cancel(StopReason::Left);
+    }
+
+    async fn end_when_left(&self) {
+        self.journal().left().await;
+        self.job().cancel(StopReason::Left);
+    }
+
+    /// Never returns.
+    async fn attend_clean_up(&self) {
+        let children = async { drop(self.store.cancel_children().await) };
+        tokio::join!(children, self.end_when_left(), self.check_job(), std::future::pending::<()>());
     }
 
     /// Waits until the job's actor is loaded, and its host has begun the method.

@@ -162,7 +162,9 @@ impl Courier<'_> {
             {
                 delivery.report(Event::Rejected(error));
             }
-            if store.journal().is_wound_down() {
+            if delivery.can_replay_for_clean_up() {
+                store.journal().replay_for_clean_up();
+            } else if store.journal().is_wound_down() {
                 delivery.revoke();
             } else if store.journal().is_paused()
                 || KnownOrders::of(self.caller).is_paused(self.context.name()) == Some(true)

@@ -16,6 +16,7 @@ use crate::rules::jobs::verdicts::children_cancelled;
 use crate::rules::runs::{Delivery, Event, Run};
 use crate::rules::workflows::{Departure, Entries, Entry, EntryKind, Journal, News, StepPath};
 use crate::storage::commit::{Outcome, RowChange};
+use crate::storage::from_millis;
 use crate::storage::jobs::EntryKey;
 use crate::storage::queues::{PageSize, Queue, StoredMessage};
 use crate::values::limit::Limit;
@@ -88,6 +89,7 @@ impl JournalStore {
             entries.push((entry, time));
         };
         let position = Some(reads::each_entry(link, self.row().id(), 0, take).await?);
+        self.journal.load_for_clean_up(&entries, self.row().history().cleaned_up.map(from_millis));
         self.journal.load(entries, News { count: self.row().row().news, position }, self.job.context().now());
         unused.sort_unstable();
         Ok(unused)
@@ -100,7 +102,7 @@ impl JournalStore {
         }
         let open = async {
             self.job.report(Event::StepsBegin);
-            self.job.check_may_take_turn()?;
+            self.job.check_is_open()?;
             // The next run must know that a key was used before, and that it is a step which ends the silo.
             let must_note =
                 self.job.read(|run| run.history().keys_until.is_some() || run.history().crashes > 0);
@@ -150,7 +152,7 @@ impl JournalStore {
             .journal
             .entries(|all| all.place_of(path).map(|(asked, has)| of_journal.freed(asked, has, limit)));
         if let Some((entry, told)) =
-            freed.filter(|_| !self.job.is_cancelled() && !self.job.read(Run::has_finished))
+            freed.filter(|_| !self.job.is_closed() && !self.job.read(Run::has_finished))
         {
             self.add(entry, vec![told]);
         }
@@ -162,7 +164,7 @@ impl JournalStore {
             .journal
             .entries(|all| all.place_of(path).map(|(asked, _)| self.row().journal().returned(asked, false)));
         if let Some((entry, told)) =
-            returned.filter(|_| !self.job.is_cancelled() && !self.job.read(Run::has_finished))
+            returned.filter(|_| !self.job.is_closed() && !self.job.read(Run::has_finished))
         {
             self.add(entry, vec![told]);
         }
@@ -417,7 +419,7 @@ impl JournalStore {
         &self,
         ask: impl Fn() -> F,
     ) -> Result<T> {
-        self.ask_unless(|| self.job.is_cancelled(), ask).await
+        self.ask_unless(|| self.job.is_closed(), ask).await
     }
 
     /// Only a damaged journal is `HANDLER_FAILED`.

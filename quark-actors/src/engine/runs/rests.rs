@@ -111,6 +111,9 @@ impl<'a> Rests<'a> {
             timer = longest => (timer, Some(began), true),
             timer = self.rest_after_error() => (timer, Some(began), false),
         };
+        if self.journal().needs_clean_up() && self.journal().is_wound_down() {
+            return;
+        }
         match self.journal().suspend(rest) {
             None => {}
             // Its code comes to no step that it has begun.

@@ -3,18 +3,20 @@
 use std::time::Duration;
 
 use quark_core::ErrorKind;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::journal_store::JournalStore;
 use super::task_log::TaskLog;
 use crate::rules::jobs::verdicts::stop_reason;
 use crate::rules::runs::code::{Hang, LAST_WORD, Notice, SLOW_END, StopReason};
 use crate::rules::runs::{Delivery, Event, Interruption, Run, State};
-use crate::rules::workflows::Journal;
+use crate::rules::workflows::{CATCHING_UP, Journal};
 use crate::storage::ActorKey;
 
 /// The real time between two looks at a task that has timed out before its code has begun, or during a commit.
 const LOOK: Duration = Duration::from_millis(20);
+/// The real time for which all branches of a replay must only wait, before they get their cancellation.
+const AT_REST: Duration = Duration::from_millis(5);
 
 pub(super) struct Supervisor<'a>(&'a JournalStore);
 
@@ -133,7 +135,43 @@ impl<'a> Supervisor<'a> {
             drop(Box::pin(self.0.cancel_children()).await);
         }
         journal.wound_down().await;
+        let _work = journal.work();
+        if journal.replays_for_clean_up() {
+            Box::pin(self.outwait_replay()).await;
+            // Its ending says whether another run follows.
+            if journal.is_leaving() {
+                return;
+            }
+        }
         self.job().revoke();
+    }
+
+    /// Waits until the code is back where the job was left, or seems not to get there.
+    async fn outwait_replay(&self) {
+        let (job, journal) = (self.job(), self.journal());
+        while job.read(|run| *run.state() == State::Queued || run.waits_for_host()) {
+            sleep(AT_REST).await;
+        }
+        let (mut seen, mut since) = (None, Instant::now());
+        loop {
+            let now = (journal.passed(), journal.has_steps_ahead(), journal.is_resting());
+            if seen.replace(now) != Some(now) {
+                since = Instant::now();
+            }
+            let patience = match now {
+                (_, false, true) => AT_REST,
+                // A test clock stands still meanwhile.
+                (_, true, false) if !job.context().options().clock.is_test_clock() => {
+                    job.code().grace().max(SLOW_END)
+                }
+                (_, true, false) => SLOW_END,
+                _ => CATCHING_UP,
+            };
+            if since.elapsed() >= patience {
+                return;
+            }
+            sleep(AT_REST).await;
+        }
     }
 
     fn log_overdue(&self, hang: &Hang) {

@@ -55,7 +55,11 @@ impl Shared {
     }
 
     fn is_unwanted(&self, ask: fn(&Journal, u64) -> bool) -> bool {
-        if self.plan.has_undo { self.is_job_cancelled() } else { ask(self.journal(), self.number) }
+        if self.plan.has_undo {
+            self.is_job_cancelled()
+        } else {
+            !self.cleans_up() && ask(self.journal(), self.number)
+        }
     }
 
     fn is_job_cancelled(&self) -> bool {
@@ -71,7 +75,9 @@ impl Shared {
 
     fn ended_code(&self) -> EndedCode {
         let (knows_of_loss, lateness) = (self.journal().was_told(self.number), *self.lateness());
-        EndedCode { knows_of_loss, lateness, ..self.job().ended_code() }
+        let mut ended = EndedCode { knows_of_loss, lateness, ..self.job().ended_code() };
+        ended.is_stopped = ended.is_stopped && !(self.job().is_cleaning_up() && self.cleans_up());
+        ended
     }
 
     fn takes_late_value(&self, kind: StepKind) -> bool {

@@ -19,6 +19,9 @@ use crate::values::typed_calls::JSON;
 impl Shared {
     /// Returns `None` if the step has ended.
     pub(super) async fn wait_for_child(&self) -> Result<Option<Next>> {
+        if self.job().is_cleaning_up() && self.cleans_up() {
+            return Err(self.refusal_to_wait());
+        }
         self.check_may_run().await?;
         if let Some(child) = self.child.get().cloned().filter(|_| self.entry(EntryKind::Begun).is_none()) {
             self.check_races().await?;

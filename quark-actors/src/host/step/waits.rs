@@ -151,11 +151,19 @@ impl Shared {
                 return Ok(());
             }
             self.check_is_needed().await?;
+            // The pause of a step that cleans up.
+            let is_within_grace = self.job().is_cleaning_up() && self.cleans_up();
+            if is_within_grace && left.is_none_or(|left| left >= self.job().code().grace()) {
+                return Err(self.refusal_to_wait());
+            }
             let timer = left.map(|left| self.clock().timer(left));
             let failure =
                 self.entry(EntryKind::Attempt).map(|attempt| attempt.failures().last_failure().to_owned());
             let wait = Wait { seen: seen.cloned(), failure, ..self.plan.wait(until) };
             journal.set_activity(self.number, Activity::Waits(wait));
+            if is_within_grace {
+                journal.free_clock();
+            }
             tokio::select! {
                 biased;
                 Some(()) = OptionFuture::from(timer.as_ref().map(OneTime::ring)) => {}

@@ -156,6 +156,9 @@ impl Change<'_> {
             Self::Retry { .. } if job.progress().has_sent_undos => {
                 "has sent undos, so it can only be run again"
             }
+            Self::Retry { .. } if job.history().cleaned_up.is_some() => {
+                "has cleaned up, so it can only be run again"
+            }
             Self::RunAgain { .. } if job.may_lack_arguments() => "has no stored arguments",
             _ if job.progress().is_superseded && self.spares_newer(job)
                 || others.iter().any(|other| self.would_overwrite(other, job)) =>

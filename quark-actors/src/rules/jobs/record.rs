@@ -171,6 +171,9 @@ impl JobRecord {
             _ if self.has_sent_undos => {
                 "has sent undos, so it cannot go on; start a new job with `quark jobs run-again`".to_owned()
             }
+            _ if self.history.cleaned_up.is_some() => {
+                "has cleaned up, so it cannot go on; start a new job with `quark jobs run-again`".to_owned()
+            }
             Some(parent) if !is_by_parent => format!("is a child; retry its parent {}", parent.job),
             _ => return None,
         };

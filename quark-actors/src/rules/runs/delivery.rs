@@ -1,5 +1,7 @@
 //! A message or a job on its way through its actor: the [`Run`] that its dispatcher, its actor and its host all report to.
 
+mod revocation;
+
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -100,6 +102,8 @@ pub(crate) struct Delivery {
     stop_flag: StopFlag,
     /// Its host can make it end. A thread can only be told.
     can_be_interrupted: AtomicBool,
+    /// See [`prefer_errors`](Self::prefer_errors).
+    takes_errors: AtomicBool,
     interrupt: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// From the withdrawal of a task until its host looks at it.
     late: Mutex<Option<Box<dyn Send>>>,
@@ -139,6 +143,7 @@ impl Delivery {
             has_lost_claim: AtomicBool::new(false),
             stop_flag,
             can_be_interrupted,
+            takes_errors: AtomicBool::new(false),
             interrupt,
             late: Mutex::default(),
         })
@@ -196,6 +201,10 @@ impl Delivery {
     // ---- The run -------------------------------------------------------------------------------------------------
 
     pub(crate) fn report(&self, mut event: Event) {
+        self.journal
+            .iter()
+            .filter(|_| event.ends_method())
+            .for_each(|journal| self.note_end_of_code(journal));
         if let Event::Failed(error) | Event::Rejected(error) = &event
             && self.may_be_due_to_stop(error)
         {
@@ -525,6 +534,11 @@ impl Delivery {
             let (stop, method) = (host::call_stopper(request), request.envelope().method_name.clone());
             self.stop_flag
                 .set_call_stopper(move || stop(cancelled_error(&method).with_delivered(Delivered::No)));
+            let (run, method) = (Arc::downgrade(journal), request.envelope().method_name.clone());
+            host::set_call_gate(request, move || {
+                (!run.upgrade()?.admit_call())
+                    .then(|| cancelled_error(&method).with_delivered(Delivered::No))
+            });
             self.tell_host_again();
             journal.count_calls(Box::new(host::call_counter(request)));
             self.rehearsal().inspect(|(rehearsal, course)| rehearsal.begin_run(*course));
@@ -653,8 +667,12 @@ impl Delivery {
     /// Makes the commit of a job's turn depend on this run's claim. Returns the function that takes its result.
     pub(crate) fn guard(self: Arc<Self>, changes: &mut TurnChanges) -> impl FnOnce(&Result<bool>) + use<> {
         // After a deletion it gets no further turn, and must not begin again. That would drop its undos, so then the deletion is refused.
-        let is_last = changes.ends_job()
+        // The end of a job that cleans up is its verdict.
+        let is_last = changes.ends_job() && !self.is_cleaning_up()
             || changes.then() == Some(Then::Delete) && !self.read(|run| run.history().has_undos);
+        if self.is_cleaning_up() {
+            self.report(Event::CleansUp);
+        }
         let held = self.held_after(Event::TurnOffered { is_last });
         let entry = changes.take_step().zip(self.journal.as_ref()).map(|((path, value, undo), journal)| {
             let entry = Entry::with_outcome(&StepPath::stored(path), EntryKind::Outcome, Ok(value));
@@ -753,6 +771,9 @@ impl Delivery {
     /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
     /// interrupted, and would only have its effect twice. So does any task that is outside of its steps, also beside a wait.
     pub(crate) fn hand_over(&self) {
+        if self.is_cleaning_up() {
+            return;
+        }
         let goes_on = self.leave_at_next_step(Departure::HandOver)
             && (self.context.job_policy().runs_anywhere() || !self.can_be_interrupted.load(Ordering::SeqCst));
         if goes_on {
@@ -766,7 +787,7 @@ impl Delivery {
     pub(crate) fn set_paused(&self, reason: Departure, is_paused: bool) {
         if !is_paused {
             self.journal.iter().for_each(|journal| journal.lift(reason));
-        } else if !self.leave_at_next_step(reason) {
+        } else if !self.is_cleaning_up() && !self.leave_at_next_step(reason) {
             self.leave();
         }
     }
@@ -809,17 +830,11 @@ impl Delivery {
         let Some(journal) = &self.journal else { return };
         journal.take_news(verdict, None);
         // A job that has yet to read its entries may have steps to settle.
-        if journal.is_wound_down() && self.read(|run| *run.state() == State::Running && !run.is_finishing()) {
+        if journal.is_wound_down()
+            && !journal.replays_for_clean_up()
+            && self.read(|run| *run.state() == State::Running && !run.is_finishing())
+        {
             self.revoke();
-        }
-    }
-
-    /// Ends a job with its verdict.
-    pub(crate) fn revoke(&self) {
-        if let Some(verdict) = self.journal.as_ref().and_then(|journal| journal.verdict()) {
-            let reason = stop_reason(&verdict);
-            self.report(Event::Revoked(verdict));
-            self.cancel(reason);
         }
     }
 
@@ -920,6 +935,7 @@ impl Delivery {
 
     /// Ends a run that has not begun, or tells the code of a job to stop.
     pub(crate) fn cancel(&self, reason: StopReason) {
+        self.note_cut_off_clean_up(reason);
         self.stop(reason);
         self.tell_host();
     }
@@ -979,7 +995,13 @@ impl Delivery {
     /// Answers the program's own question whether its code is to stop.
     pub(crate) fn should_stop(&self) -> bool {
         self.hurry_hand_over();
-        self.code().reason().filter(|_| !self.is_cancelled()).inspect(|reason| self.cancel(*reason));
+        self.code()
+            .reason()
+            .filter(|_| !self.is_cancelled() && !self.is_cleaning_up())
+            .inspect(|reason| self.cancel(*reason));
+        if let Some(journal) = self.journal.as_ref().filter(|_| self.is_cancelled()) {
+            journal.tell_of_cancellation(std::thread::current().id());
+        }
         self.is_cancelled()
     }
 
@@ -990,6 +1012,10 @@ impl Delivery {
         if let Some(journal) = &self.journal {
             journal.close();
         }
+        self.interrupt_host();
+    }
+
+    fn interrupt_host(&self) {
         let interrupt = self.interrupt.lock().expect("no panic while locked").take();
         if let Some(interrupt) = interrupt {
             interrupt();
@@ -1019,8 +1045,10 @@ impl Delivery {
 
     /// Follows each new way to stop the code, because the run may be cancelled already.
     fn tell_host_again(&self) {
-        if self.is_cancelled() {
-            self.tell_host();
+        match self.journal.as_ref().filter(|journal| journal.is_cleaning_up()) {
+            Some(journal) => self.interrupt_for_clean_up(journal),
+            None if self.is_cancelled() => self.tell_host(),
+            None => {}
         }
     }
 
@@ -1036,10 +1064,22 @@ impl Delivery {
     /// # Errors
     /// `INVALID_ARGUMENT` after the job's last turn; `CANCELLED` if this run holds the job no more.
     pub(crate) fn check_may_take_turn(&self) -> Result<()> {
+        self.check_is_open()?;
+        let is_refused = self.journal.as_ref().is_some_and(|journal| journal.refuses_request());
+        if is_refused { Err(self.cancelled_error()) } else { Ok(()) }
+    }
+
+    /// The same for a step, which learns of a cancellation by itself.
+    pub(crate) fn check_is_open(&self) -> Result<()> {
         if self.read(Run::has_finished) {
             return Err(self.finished_error());
         }
-        if self.read(|run| *run.state() == State::Running) { Ok(()) } else { Err(self.cancelled_error()) }
+        let state = self.read(|run| run.state().clone());
+        if state == State::Running || state == State::Stopping && self.is_cleaning_up() {
+            Ok(())
+        } else {
+            Err(self.cancelled_error())
+        }
     }
 
     pub(crate) fn finished_error(&self) -> Error {

@@ -102,6 +102,9 @@ pub(crate) struct History {
     /// The milliseconds for which a job was held since it `began`. They do not count towards its timeout.
     #[prost(uint64, tag = "81")]
     pub(crate) time_held: u64,
+    /// When a job that was cancelled or has timed out has first done something to clean up.
+    #[prost(int64, optional, tag = "90")]
+    pub(crate) cleaned_up: Option<i64>,
 }
 
 /// A failure that another has followed. It is stored, so its form is frozen.

@@ -147,7 +147,9 @@ pub(crate) enum Event {
     Cancelled,
     /// A job is cancelled for good, and ends with this error.
     Revoked(Error),
-    /// A job that is given up must first run up to its steps with an undo.
+    /// Its code then begins a step, or asks something else of Quark.
+    CleansUp,
+    /// A job that is given up must first run up to its steps with an undo, or clean up.
     Deferred,
     /// Nobody waits for a cancelled job any longer.
     Abandoned,
@@ -172,7 +174,7 @@ pub(crate) fn unfit_result(error: Error) -> Error {
 }
 
 impl Event {
-    fn ends_method(&self) -> bool {
+    pub(super) fn ends_method(&self) -> bool {
         matches!(
             self,
             Self::Returned
@@ -360,6 +362,14 @@ impl Run {
                 self.history.has_steps = true;
                 self.history.keys_until.take_if(|_| !cx.has_used_key);
                 Running
+            }
+            (Stopping, Event::StepsBegin) if matches!(self.decided, Some(Ending::GivenUp(_))) => {
+                self.history.has_steps = true;
+                Stopping
+            }
+            (Stopping, Event::CleansUp) => {
+                self.history.cleaned_up.get_or_insert(to_millis(cx.now));
+                Stopping
             }
             (Running, Event::Promised) => {
                 self.history.has_undos = true;

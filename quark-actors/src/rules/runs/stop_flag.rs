@@ -27,7 +27,7 @@ impl StopFlag {
     pub(super) fn set(&self, stops_calls: bool) {
         let mut inner = self.lock();
         inner.is_set = true;
-        if let Some(stop_calls) = inner.stop_calls.take().filter(|_| stops_calls) {
+        if let Some(stop_calls) = inner.stop_calls.take_if(|_| stops_calls) {
             stop_calls();
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! One lock guards all of its parts, because whether the run rests follows from several of them.
 
+mod cleaning;
 mod holdings;
 mod news;
 mod ordering;
@@ -28,6 +29,7 @@ pub(crate) use self::recalling::Recalled;
 use self::signal_claims::SignalClaims;
 use self::time_without_code::TimeWithoutCode;
 use self::verdict::Verdict;
+use super::clean_up::{CleanUp, Phase};
 use super::departure::{Departure, Departures};
 use super::entries::{Entries, Entry, EntryKind};
 use super::idleness::Idleness;
@@ -96,6 +98,7 @@ struct Inner {
     inbox: Inbox,
     signal_claims: SignalClaims,
     verdict: Verdict,
+    clean_up: CleanUp,
     departures: Departures,
     holdings: Holdings,
     time_without_code: TimeWithoutCode,
@@ -115,6 +118,11 @@ impl Inner {
     fn note_ended(&mut self, steps: Vec<(u64, StepPath)>) {
         self.end_in_races(&steps);
         self.order.end(steps, &self.open);
+    }
+
+    /// A clean-up is short, so neither a pause nor a move ends it, or the replay before it.
+    fn departs(&self) -> bool {
+        self.departures.has_any() && self.clean_up.phase == Phase::None
     }
 
     fn is_working(&self) -> bool {
@@ -249,6 +257,11 @@ impl Journal {
             inner.open.paths().for_each(|(path, _)| inner.way.reach(path, false));
             (inner.entries, inner.order, inner.is_unsure) = (entries, order, false);
         });
+    }
+
+    /// Precedes [`load`](Self::load). `began` is the time at which an earlier run has begun to clean up.
+    pub(crate) fn load_for_clean_up(&self, stored: &[(Entry, SystemTime)], began: Option<SystemTime>) {
+        self.lock().clean_up.load(stored, began);
     }
 
     /// Has the first caller do what precedes the first step, and the others wait for that.
@@ -391,7 +404,7 @@ impl Journal {
             let (number, path) = inner.open.begin(level, name, takes_none)?;
             inner.order.begin(&path, &inner.open);
             inner.is_used = true;
-            if inner.departures.has_any() {
+            if inner.departs() {
                 self.reach(Stage::Leaving);
             }
             // A loser that has stored nothing is no new step.
@@ -621,15 +634,16 @@ impl Journal {
 
     /// Returns true if a pause is among the reasons.
     pub(crate) fn is_pausing(&self) -> bool {
-        self.lock().departures.has_pause()
+        let inner = self.lock();
+        inner.departs() && inner.departures.has_pause()
     }
 
     pub(crate) async fn asked_to_leave(&self) {
-        self.until(&self.changed, |inner| inner.departures.has_any()).await;
+        self.until(&self.changed, Inner::departs).await;
     }
 
     pub(crate) fn leaves_at_next_step(&self) -> bool {
-        self.lock().departures.has_any()
+        self.lock().departs()
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

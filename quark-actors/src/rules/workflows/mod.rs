@@ -11,7 +11,9 @@
 //!    suspended as soon as another job wants one.
 //! 7. **Only the host knows that a run is [idle](idleness).** Any other run rests for longer, and is due again after its suspension.
 //! 8. **A run that cannot follow its journal is *held*.** It leaves, and its job stands still until a rollback or a fix lets it go on.
+//! 9. **A job that is cancelled or has timed out may still [clean up](clean_up).**
 
+mod clean_up;
 mod departure;
 mod entries;
 mod finish;

@@ -44,9 +44,11 @@ impl<'a> Start<'a> {
         }
     }
 
-    /// Returns true for a job that must run up to a step with an undo, however it is to end.
+    /// Returns true for a job that must run up to a step with an undo however it is to end, or that is replayed to clean up.
     fn must_settle(self) -> bool {
-        matches!(self.work, Work::Job(job) if self.model.journals().is_unsettled(job))
+        let (Work::Job(job), journals) = (self.work, self.model.journals()) else { return false };
+        let has_steps = || journals.all_steps().any(|(of, step)| of == job && step.reached.is_some());
+        journals.is_unsettled(job) || self.model.ledger().letters[&job].cancelled.is_some() && has_steps()
     }
 
     fn is_job(self) -> bool {

@@ -1,6 +1,7 @@
-"""Tells from the callbacks of asyncio who waits for a future, so that parallel steps end in their stored order."""
+"""Tells from the callbacks of asyncio who waits for a future, as for the order of parallel steps."""
 
 import asyncio
+import functools
 from collections.abc import Callable
 from typing import Any
 
@@ -15,7 +16,7 @@ def waiters_of(future: Any) -> list[Callable[..., Any]]:
     try:
         return [one for one, _ in future._callbacks or () if not only_keeps_books(one)]
     except (AttributeError, TypeError, ValueError):
-        fallback.warn("asyncio's futures", "parallel steps are slower, and forgotten waits are not reported")
+        fallback.warn("asyncio's futures", "parallel steps are slower, and timers around waits may go unnoticed")
         return []
 
 
@@ -28,9 +29,11 @@ def only_keeps_books(callback: Any) -> bool:
 
 
 def joiner_of(callback: Any) -> Any:
-    """Returns the task or the `gather` that waits with this callback. Anything else may be a race."""
+    """Returns the task or the future that waits with this callback. Anything else may be a race."""
     name, owner = getattr(callback, "__qualname__", ""), getattr(callback, "__self__", None)
-    if name.endswith(_OF_GATHER):
+    if isinstance(callback, functools.partial) and getattr(callback.func, "__module__", "") == "asyncio.tasks":
+        return next(filter(asyncio.isfuture, callback.args), None)  # Of `wait_for`, before Python 3.12.
+    if name.endswith(_OF_GATHER) or name.startswith("shield.") and callback.__closure__:
         outer = dict(zip(callback.__code__.co_freevars, callback.__closure__)).get("outer")
         return outer and outer.cell_contents
     if name == _OF_GROUP:

@@ -93,11 +93,10 @@ async def _wait(
     futures = _in_order(awaitables)
     if sys.version_info < (3, 11):  # Later versions refuse coroutines.
         futures = [asyncio.ensure_future(one) for one in futures]
-    observer.wait_begins(futures)
     done, pending = await original(futures, **options)
     if len(done) > 1 and _has_ties(awaitables):
         observer.has_no_order()
-    observer.wait_ends(done, pending)
+    observer.wait_ends(done, pending, options)
     return _OrderedSet(filter(done.__contains__, futures)), _OrderedSet(filter(pending.__contains__, futures))
 
 

@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Optional
 
 from . import fallback
+from .callbacks import joiner_of, waiters_of
 from .ordered_asyncio import Completions
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ class RunOnLoop:
             return False
         if level.is_in_step(task) or level.thread is not None or self._is_own(awaited):
             return True
-        frames = _frames_of(task)
+        frames = frames_of(task)
         if not frames:
             return False
         waits_in = _module_of(frames[-1]), frames[-1].f_code.co_name
@@ -88,7 +89,7 @@ class RunOnLoop:
 
     def _is_awaited_by_owner(self, task: "asyncio.Task[Any]") -> bool:
         """A task such as ``create_task(event.wait())`` has no frame of the code that has made it."""
-        waits = (frames for frames in map(_frames_of, self.tasks) if frames and frames[-1].f_code.co_name == "_wait")
+        waits = (frames for frames in map(frames_of, self.tasks) if frames and frames[-1].f_code.co_name == "_wait")
         return any(task in frames[-1].f_locals.get("fs", ()) and _is_owned(frames) for frames in waits)
 
     def _is_own(self, future: Any) -> bool:
@@ -110,16 +111,44 @@ class RunOnLoop:
 def runs_on(loop: asyncio.AbstractEventLoop, level_in: "LevelFinder") -> "dict[Level, RunOnLoop]":
     runs: dict[Level, RunOnLoop] = defaultdict(RunOnLoop)
     for task in asyncio.all_tasks(loop):
-        if (level := level_in(_context_of(task))) is not None:
+        if (level := level_in(context_of(task))) is not None:
             runs[level.outermost].tasks[task] = level
     timers = _timers_of(loop)
     for run in runs.values():
         run.has_timer = timers is None
     for timer in timers or ():
-        level = None if timer.cancelled() else level_in(_context_of(timer))
+        level = None if timer.cancelled() else level_in(context_of(timer))
         if level is not None and not level.is_within_finished:
             runs[level.outermost].has_timer = True
     return runs
+
+
+def tasks_around(task: "asyncio.Task[Any]", last: Optional[int] = None) -> "Iterator[asyncio.Task[Any]]":
+    """Yields a task, and those that wait for its end, up to the one with the identity `last`."""
+    found: list[Any] = [task]
+    for future in found:
+        if isinstance(future, asyncio.Task):
+            yield future
+        for callback in waiters_of(future) if id(future) != last else ():
+            joiner = joiner_of(callback)
+            # The owner of a `TaskGroup` waits for it only at the end of its block.
+            is_group = isinstance(joiner, asyncio.Task) and getattr(callback, "__self__", None) is not joiner
+            if is_group and "asyncio.taskgroups." not in map(_module_of, frames_of(joiner)):
+                continue
+            if joiner is not None and joiner not in found:
+                found.append(joiner)
+
+
+def line_of_timer(task: "asyncio.Task[Any]") -> Optional[str]:
+    """Returns where a task waits, if it does so within ``asyncio.wait_for`` or ``asyncio.timeout``."""
+    frames = (frame for frame in frames_of(task) if _module_of(frame) == "asyncio.tasks.")
+    has_timer = any(one.f_code.co_name == "wait_for" and one.f_locals.get("timeout") is not None for one in frames)
+    if sys.version_info >= (3, 11):
+        values = (value for one in _coroutines_of(task) for value in _values_of(one))
+        for block in (value.__self__ if type(value) is types.MethodType else value for value in values):
+            if type(block) is asyncio.Timeout and block.when() is not None:
+                has_timer = has_timer or "[active]" in repr(block) or "[expiring]" in repr(block)
+    return (_line_of(task) or "an unknown line") if has_timer else None
 
 
 def _timers_of(loop: Any) -> Optional[list[Any]]:
@@ -135,7 +164,7 @@ def _timers_of(loop: Any) -> Optional[list[Any]]:
     return [one for many in collections for one in many if type(one).__name__ in ("Handle", "TimerHandle")]
 
 
-def _context_of(task: Any) -> contextvars.Context:
+def context_of(task: Any) -> contextvars.Context:
     """Also takes a timer. Before Python 3.12, only the garbage collector shows it."""
     candidates = [task.get_context()] if hasattr(task, "get_context") else gc.get_referents(task)
     found = next((one for one in candidates if type(one) is contextvars.Context), None)
@@ -153,7 +182,7 @@ def _coroutines_of(task: "asyncio.Task[Any]") -> Iterator[Any]:
         one = getattr(one, "cr_await", None) or getattr(one, "ag_await", None) or getattr(one, "gi_yieldfrom", None)
 
 
-def _frames_of(task: "asyncio.Task[Any]") -> list[types.FrameType]:
+def frames_of(task: "asyncio.Task[Any]") -> list[types.FrameType]:
     names = ("cr_frame", "ag_frame", "gi_frame")
     frames = [frame for one in _coroutines_of(task) for name in names if (frame := getattr(one, name, None))]
     return [frame for frame in frames if not _module_of(frame).startswith("sentry_sdk.")]  # It wraps each task.
@@ -166,7 +195,7 @@ def _values_of(coroutine: Any) -> list[Any]:
 
 
 def _is_acquiring(task: "asyncio.Task[Any]") -> bool:
-    return any(frame.f_code.co_name == "acquire" for frame in _frames_of(task)[-1:])
+    return any(frame.f_code.co_name == "acquire" for frame in frames_of(task)[-1:])
 
 
 def _module_of(frame: types.FrameType) -> str:
@@ -185,5 +214,5 @@ def _is_owned(frames: list[types.FrameType]) -> bool:
 
 def _line_of(task: "asyncio.Task[Any]") -> str:
     libraries = (*_PLUMBING, *_owners, "quark.")
-    own = [frame for frame in _frames_of(task) if not _module_of(frame).startswith(libraries)]
+    own = [frame for frame in frames_of(task) if not _module_of(frame).startswith(libraries)]
     return f"{own[-1].f_code.co_filename}:{own[-1].f_lineno}" if own else ""

@@ -594,7 +594,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     """Returns the function that runs the jobs of a class on the event loop of its silo, each in a task of its own."""
     import asyncio
 
-    from .._workflows import stray_branches, stray_threads
+    from .._workflows import leftovers, stray_threads
     from .._fence.old_asyncio import is_cancelled_from_outside, start_eagerly
     from .async_handlers import _mark_exception_retrieved, has_standard_tasks, schedule
 
@@ -622,8 +622,9 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
         except ArgumentsError as error:
             return runner.reject(job, error)
         except Exception as error:
-            if job.drops_result:
-                stray_branches.watch(error)
+            if job.drops_result and not job.is_job:
+                with contextlib.suppress(asyncio.CancelledError):  # At the turn's timeout.
+                    await leftovers.end_branches()
             return runner.fail(job, actor, method, error)
         except BaseException as error:
             if runner.is_exit_of_task(error):

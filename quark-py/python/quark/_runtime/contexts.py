@@ -28,13 +28,6 @@ def separate(context: Optional[contextvars.Context] = None) -> contextvars.Conte
     return copy
 
 
-def set_since(before: contextvars.Context) -> list[str]:
-    """Returns the names of the program's variables that have been set since this copy of the current context."""
-    now = contextvars.copy_context()
-    changed = (one for one in now if one not in before or before[one] is not now[one])
-    return [one.name for one in changed if _is_of_program(one)]
-
-
 def copy_programs_variables(source: contextvars.Context, target: contextvars.Context) -> None:
     for variable in filter(_is_of_program, source):
         target.run(variable.set, source[variable])

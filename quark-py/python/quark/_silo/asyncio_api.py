@@ -12,6 +12,7 @@ from .._runtime.event_loop import bridge, wait_for
 from .._runtime.parts import AsyncParts
 from .._runtime.requests import current
 from .._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from .._workflows.step_levels import admit_request
 from .base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, lent_as, results_or_raise
 
 
@@ -126,6 +127,7 @@ class _AsyncMethods(Base):
         Raises a :class:`quark.QuarkError` if the call fails.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
+        admit_request()
         future, handle = self._native.call(bridge(), message, timeout, view, current.get(), idempotency_key, retry)
         try:
             reply: Union[bytes, memoryview] = await future
@@ -178,6 +180,7 @@ class _AsyncMethods(Base):
         Raises the first error in the order of the calls. With ``return_exceptions``, errors are returned in place
         of replies.
         """
+        admit_request()
         begun = self._native.call_many(bridge(), calls, timeout, current.get())
         return results_or_raise(await wait_for(begun), return_exceptions)
 
@@ -203,6 +206,7 @@ class _AsyncMethods(Base):
 
     async def send(self, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends an envelope to the owner of its actor and returns the response envelope."""
+        admit_request()
         response: Envelope = await wait_for(self._native.send(bridge(), envelope, timeout, current.get()))
         return response
 
@@ -364,6 +368,7 @@ class Transport(TransportBase):
 
     async def send(self, target: str, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends a request envelope and returns the response envelope."""
+        admit_request()
         begun = self._native.send(bridge(), target, envelope, timeout, current.get())
         response: Envelope = await wait_for(begun)
         return response

@@ -10,7 +10,7 @@ from .. import _quark
 from .._actors import messages
 from .._workflows.jobs import check_is_job
 from .._actors.proxies import Unconnected, target_of
-from .._workflows.step_levels import running_job, running_task
+from .._workflows.step_levels import admit_request, running_job, running_task
 from .._runtime import configuration, process
 from .._runtime.errors import InvalidArgumentError, StorageUnavailableError
 from .._runtime.requests import current, note_stored_key, running_cluster
@@ -42,6 +42,7 @@ class Message:
     @classmethod
     def of(cls, method: Any, values: Sequence[Any], names: Mapping[str, Any], *, has_handle: bool) -> "Message":
         """Checks and encodes the call of a task, or of the method of a reference."""
+        admit_request()
         target = target_of(method)
         if target is None or not isinstance(target.caller, Unconnected):
             raise messages.not_a_method(method, 'a reference, as in quark.ref(Account, "ann").deposit, or a function with @quark.task')

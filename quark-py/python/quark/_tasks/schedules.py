@@ -9,7 +9,7 @@ from .._runtime.errors import InvalidArgumentError
 from .._silo import stores
 from .._sql import turns
 from .._workflows.jobs import asked
-from .._workflows.step_levels import note_effect
+from .._workflows.step_levels import admit_request, note_effect
 from . import signalling
 
 
@@ -20,6 +20,7 @@ class Change:
         if turns.running_transaction() is None and not turns.is_left_over() and messages.is_within_turn():
             problem = f"the schedule of {task} would change even if the turn fails"
             raise final(InvalidArgumentError(f"within a turn, use self.remind, or enqueue a task for this: {problem}"))
+        admit_request()
         note_effect(f"changes a schedule of {task}")
         self._location, self._write = stores.location(task), write
 

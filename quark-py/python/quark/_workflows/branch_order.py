@@ -5,11 +5,9 @@ Otherwise a replay could find two winners of a race, or two results in a queue, 
 """
 
 import asyncio
-import weakref
 from typing import Any, NamedTuple, Optional
 
 from .. import _quark
-from .._fence.callbacks import joiner_of, waiters_of
 from .._fence.ready_code import ReadyCode
 from .._runtime.event_loop import bridge
 from .step_levels import Level, level_in
@@ -30,7 +28,6 @@ class Races:
     """Those among the branches of one level. Branches in other threads have no order."""
 
     def __init__(self, level: Level) -> None:
-        self._own_task = level.task
         self._loop = asyncio.get_running_loop()
         self._lock = asyncio.Lock()
         self._ready_code = ReadyCode(self._loop, level, level_in)
@@ -39,8 +36,6 @@ class Races:
         #: Those that were cancelled, and are about to leave it.
         self._unwinding: set[asyncio.Task[Any]] = set()
         self._last_finish = 0
-        #: For each signal, the name and the task of the last wait that has begun in a race.
-        self._takers: dict[str, tuple[str, weakref.ref[asyncio.Task[Any]]]] = {}
         self._waiters: dict[Optional[int], _Waiter] = {}
         #: The number of steps that have ended since one has had to wait for the job's code, or has been woken in vain.
         self._streak = 0
@@ -65,15 +60,6 @@ class Races:
         finish = step.finish() or self._last_finish
         self._last_finish = max(self._last_finish, finish)
         return finish < self._last_finish
-
-    def forgotten_wait(self, task: "asyncio.Task[Any]", name: str, signal: str) -> Optional[str]:
-        """Notes a new wait. Returns a loser of an earlier race that nobody awaits, and that would take its signal."""
-        earlier, reference = self._takers.pop(signal, (None, None))
-        if not waiters_of(task) or self._is_fan_out(self._joiners_of(task)):
-            return None
-        self._takers[signal] = name, weakref.ref(task)
-        loser = reference() if reference else None
-        return earlier if loser is not task and loser in self._tasks and not waiters_of(loser) else None
 
     async def take_turn(self, task: "asyncio.Task[Any]", step: _quark.OpenStep) -> None:
         """Waits until the job's code may learn of the result or the error of a step."""
@@ -114,15 +100,3 @@ class Races:
                 return
             follower.wake()
             step = follower.step
-
-    def _joiners_of(self, future: Any) -> list[Any]:
-        """Returns what waits for it through nothing but `await`, `gather` and `TaskGroup`, the outermost last."""
-        joiners: list[Any] = []
-        while id(future) != self._own_task and len(waiters := waiters_of(future)) == 1:
-            if (future := joiner_of(waiters[0])) is None or future in joiners:
-                break
-            joiners.append(future)
-        return joiners
-
-    def _is_fan_out(self, joiners: list[Any]) -> bool:
-        return bool(joiners) and id(joiners[-1]) == self._own_task

@@ -13,6 +13,7 @@ from .._runtime.errors import QuarkError
 from .._runtime.event_loop import bridge
 from .._runtime.requests import encodable
 from .step_levels import Level, level_in
+from .timers import timer_around
 
 #: A look at all tasks of a loop is followed by a pause that is this many times as long.
 _PAUSE_FACTOR = 10
@@ -57,5 +58,8 @@ _inquiries: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Inquiry]" = w
 
 
 def _live_code(run: RunOnLoop) -> Optional[str]:
+    for task, level in run.tasks.items() if run.has_timer else ():
+        if task in level.waits and not level.steps.needs_clean_up and timer_around(task, level):
+            task.cancel()  # Its wait then holds the job.
     line = run.live_code()
     return line and encodable(line)

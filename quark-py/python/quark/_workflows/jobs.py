@@ -30,7 +30,7 @@ from .._values import shapes
 from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
 from . import progress
-from .step_levels import holds_slot
+from .step_levels import admit_request, holds_slot
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -214,6 +214,7 @@ def signal_fields(name: str, value: object, key: Optional[str]) -> tuple[str, by
     except Exception as error:
         raise TypeError(f"value={shortened(value)}: cannot be stored: {problem(error)}") from error
     _quark.check_signal(fields)
+    admit_request()
     return fields
 
 
@@ -317,6 +318,7 @@ class JobHandle(NamesJob, Generic[_Result]):
         """Cancels the job, unless it has ended, and the other open jobs of its loop. From the return on, no step with
         an undo and no child begins. The job ends when those that have begun have, and sends its undos.
         """
+        admit_request()
         answer: Awaitable[None] = asked(self._is_awaited, self._find().cancel)
         return answer
 
@@ -399,6 +401,7 @@ def start(method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
     target = _job_of(method, 'start(order.fulfil, "tea")')
     if target.is_task:
         return messages.start_task(method, values, names)
+    admit_request()
     letter = messages.letter_for(target, values, names)
 
     def ask(bridge: Any) -> Any:

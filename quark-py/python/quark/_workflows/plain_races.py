@@ -1,4 +1,4 @@
-"""Warns of uses of ``asyncio.wait`` and ``as_completed`` that can lose a signal or repeat an effect.
+"""Notes what ``asyncio.wait`` leaves pending, and warns of uses of it and ``as_completed`` that can repeat an effect.
 
 `quark.race` renames the steps of its branches, so that advice is for new jobs only.
 """
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Optional
 
 from .._fence.waiting_tasks import is_owner
 from .._runtime.logging import warn_once
+from .step_levels import LeftPending
 
 if TYPE_CHECKING:
     from .step_levels import Level, LevelFinder
@@ -35,22 +36,12 @@ class PlainRaces:
                 "pass a list, or use quark.race in new jobs"
             )
 
-    def wait_begins(self, futures: Collection[Any]) -> None:
-        if (level := self._level()) is None or not level.open_losers:
+    def wait_ends(self, done: Collection[Any], pending: Collection[Any], options: dict[str, Any]) -> None:
+        if not pending or (level := self._level()) is None or (place := _place()) is None:
             return
-        for signal in filter(None, map(_signal_of, futures)):
-            loser = level.open_losers.pop(signal, None)
-            if loser is not None and loser not in futures and _has_value(loser):
-                _warn(
-                    "a wait has taken the signal %r after it had lost its race, so the signal is lost unless the job "
-                    "has read that task's result; use quark.race in new jobs",
-                    signal,
-                )
-
-    def wait_ends(self, done: Collection[Any], pending: Collection[Any]) -> None:
-        if not pending or (level := self._level()) is None:
-            return
-        level.open_losers.update({signal: task for task in pending if (signal := _signal_of(task))})
+        awaits_all = options.get("return_when", asyncio.ALL_COMPLETED) == asyncio.ALL_COMPLETED
+        left = LeftPending(id(asyncio.current_task()), place, has_timed_out=awaits_all or not done)
+        level.left_pending.update(dict.fromkeys(pending, left))
         winner = next((plan for plan in map(_plan_of, done) if plan and plan.kind == "signal"), None)
         if winner and level.live_branches > sum(_plan_of(task) is not None for task in pending):
             if not all(map(_plan_of, pending)):
@@ -66,20 +57,16 @@ def _plan_of(future: Any) -> Any:
     return getattr(future.get_coro(), "_plan", None) if isinstance(future, asyncio.Task) else None
 
 
-def _signal_of(future: Any) -> Optional[str]:
-    return getattr(_plan_of(future), "signal", None)
-
-
-def _has_value(task: "asyncio.Task[Any]") -> bool:
-    return task.done() and not task.cancelled() and task.exception() is None and task.result() is not None
-
-
 def _warn(text: str, *values: object) -> None:
-    """Warns once for each line of the program. Integrations keep the order of their own branches."""
+    """Warns once for each line of the program."""
+    if (place := _place()) is not None:
+        warn_once(f"{place} {text}", f"%s: {text}", place, *values)
+
+
+def _place() -> Optional[str]:
+    """Returns the line that has called asyncio; None within Quark, and for integrations, which order their branches."""
     for frame, line in traceback.walk_stack(sys._getframe()):
         module = str(frame.f_globals.get("__name__"))
         if not module.startswith((__name__, "quark._fence.", "asyncio.")):
-            if not is_owner(module):
-                place = f"{frame.f_code.co_filename}:{line}"
-                warn_once(f"{place} {text}", f"%s: {text}", place, *values)
-            return
+            return None if is_owner(module) or module.startswith("quark.") else f"{frame.f_code.co_filename}:{line}"
+    return None

@@ -117,6 +117,10 @@ class Race(_Entry[Winner[_Value]]):
         self._entries = entries
         self._winner: Optional[_Branch] = None
 
+    @property
+    def _waits(self) -> bool:
+        return any(entry._waits for entry in self._entries)
+
     def _declared(self) -> Any:
         return Any
 

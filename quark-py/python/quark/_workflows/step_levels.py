@@ -12,6 +12,7 @@ from .. import _quark
 from .._actors.interleaving import View
 from .._actors.retries import final
 from .._fence.cancellation import is_about_to_be_cancelled
+from .._runtime.errors import CallCancelledError
 from .._runtime.owner import running, running_step
 from .._runtime.requests import current
 from .unawaited import Unawaited
@@ -45,6 +46,24 @@ class CurrentStep(NamedTuple):
 
 
 CurrentStep.__module__ = "quark"  # Its public name, also in pickles.
+
+
+class LeftPending(NamedTuple):
+    """The call of ``asyncio.wait`` that has returned while a task had not ended."""
+
+    #: The identity of its task.
+    caller: int
+    line: str
+    has_timed_out: bool
+
+
+class OpenWait(NamedTuple):
+    """A wait, a child, or a race with one of those."""
+
+    name: str
+    kind: str
+    #: Its task runs nothing else.
+    is_alone: bool
 
 
 class Level:
@@ -81,7 +100,12 @@ class Level:
         #: The identity of the task in which its own code runs, and of the thread while that code is a `def`.
         self.task: Optional[int] = None
         self.thread: Optional[int] = None
+        #: The task that awaits the step.
+        self.waiter: Optional[asyncio.Task[Any]] = None
+        #: The step belongs to the clean-up of its job.
+        self.cleans_up: bool = outer is not None and outer.cleans_up
         self._is_finishing = False
+        self._spares_attempts = False
         #: Its code has ended with an error, or was interrupted.
         self.has_failed: bool = False
         #: The tasks that are in one of its steps or waits, in their order.
@@ -94,8 +118,9 @@ class Level:
         self._all_left: Optional[asyncio.Event] = None
         #: Exists once a branch has begun a step.
         self._races: Optional[Races] = None
-        #: For each signal, the task of a wait that `asyncio.wait` has left pending.
-        self.open_losers: dict[str, asyncio.Task[Any]] = {}
+        #: The tasks that are in a wait or a child.
+        self.waits: dict[asyncio.Task[Any], OpenWait] = {}
+        self.left_pending: dict[asyncio.Task[Any], LeftPending] = {}
         self.unawaited: Unawaited = Unawaited()
         #: The names of the steps that have begun.
         self.begun: set[str] = set()
@@ -111,6 +136,9 @@ class Level:
     @property
     def outermost(self) -> "Level":
         return self._chain[-1] if self._chain else self
+
+    def outwards(self) -> "list[Level]":
+        return [self, *self._chain]
 
     def misuse(self, problem: str) -> TypeError:
         """Returns the error for a step or a wait that is written wrongly. It ends a new job of a task, whose further
@@ -137,7 +165,27 @@ class Level:
     @property
     def is_within_finished(self) -> bool:
         """Whether the code of this level, or of one around it, has ended."""
-        return any(level._is_finishing for level in [self, *self._chain])
+        return any(level._is_finishing for level in self.outwards())
+
+    @property
+    def spares_attempts(self) -> bool:
+        """Whether that code has failed, and the attempts that run beside it are still within their grace."""
+        return self._spares_attempts or any(level._spares_attempts for level in self._chain)
+
+    def forgotten_wait(self, *callers: Optional[int]) -> Optional[str]:
+        """Returns why these tasks must begin no step: their ``asyncio.wait`` has left something open that goes on.
+
+        A child that only takes longer than another one does no harm, and neither does a sleep within a coroutine.
+        """
+        self.left_pending = {task: left for task, left in self.left_pending.items() if not task.done()}
+        for task, left in self.left_pending.items():
+            if left.caller in callers and (wait := self.waits.get(task)) and self.stays_in_step(task):
+                if left.has_timed_out or wait.kind != "child" and (wait.is_alone or "sleep" not in wait.kind):
+                    return (
+                        f"asyncio.wait at {left.line} has left {wait.name!r} open, and the job goes on beside it; "
+                        "cancel that task first, or use timeout= or quark.race"
+                    )
+        return None
 
     def has_branches(self, task: "asyncio.Task[Any]") -> bool:
         """Returns whether this task is not its own, or is not the only one that takes steps."""
@@ -165,7 +213,7 @@ class Level:
 
     def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep, is_wait: bool) -> None:
         """Notes that a task is in a step or a wait, until it leaves."""
-        if self.is_within_finished if is_wait else self._is_finishing:
+        if self.is_within_finished if is_wait else self._is_finishing or self.spares_attempts:
             import asyncio
 
             raise asyncio.CancelledError("the job or the step that has created this task has ended")
@@ -203,6 +251,7 @@ class Level:
 
     def leave(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.pop(task, None)
+        self.waits.pop(task, None)
         if task is self._own_task:
             self._own_task = None
         if self._races is not None:
@@ -211,9 +260,18 @@ class Level:
             with contextlib.suppress(RuntimeError):  # The loop may be closed.
                 self._all_left.set()
 
-    async def finish(self, has_succeeded: bool) -> None:
+    def cancel_steps(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
+    def _end_grace(self) -> None:
+        self._spares_attempts = False
+        self.steps.finish()
+        self.cancel_steps()
+
+    async def finish(self, has_succeeded: bool, *, spares_attempts: bool = False) -> None:
         """Ends the steps that other tasks are in, and lets them begin no more. After a success, only what waits is
-        ended, so that no work is lost.
+        ended, so that no work is lost. With `spares_attempts`, running attempts have the job's grace to end.
         """
         self.has_failed = not has_succeeded
         if not self.unawaited and (not self._branches or [*map(id, self._branches)] == [self.task]):
@@ -224,9 +282,14 @@ class Level:
         if self.unawaited:
             await asyncio.sleep(0)  # Their tasks may just have been created.
         self._is_finishing = True
-        self.steps.finish()
-        for task in () if has_succeeded else self._tasks:
-            task.cancel()
+        grace = None
+        if spares_attempts and self._tasks:
+            self._spares_attempts, loop = True, asyncio.get_running_loop()
+            grace = loop.call_later(self.steps.fail(), self._end_grace, context=contextvars.Context())
+        else:
+            self.steps.finish()
+        if not has_succeeded:
+            self.cancel_steps()
         try:
             if self._tasks:
                 self._all_left = self._all_left or asyncio.Event()
@@ -234,9 +297,12 @@ class Level:
         except asyncio.CancelledError:
             if has_succeeded:
                 await self.finish(False)
-            for task in self._tasks:
-                task.cancel()
+            self.cancel_steps()
             raise
+        finally:
+            self._spares_attempts = False
+            if grace is not None:
+                grace.cancel()
 
 
 #: The type of `level_in`.
@@ -352,6 +418,25 @@ def note_effect(what: str) -> None:
     view.effect = what, line_of_program()
 
 
+def admit_request() -> None:
+    """Precedes a start, a signal or a call. While Quark unwinds the running job, only its clean-up may make those."""
+    view = _job_view()
+    if view is None or view.job.actor_id is None or not view.job.is_cancelled:
+        return
+    import asyncio
+
+    from .clean_up import is_running_clean_up
+
+    level: Optional[Level] = running_step.get()
+    cleans_up = level is not None and level.cleans_up or is_running_clean_up()
+    if level is not None and not cleans_up:
+        raise asyncio.CancelledError("the step was told to stop")
+    try:
+        view.job.steps().admit_request(cleans_up)
+    except CallCancelledError as error:
+        raise asyncio.CancelledError(error.message) from None
+
+
 def line_of_program() -> str:
     """Returns the file and the line from which the program has called Quark."""
     frame = sys._getframe(1)
@@ -411,11 +496,14 @@ async def with_all_steps(view: View, job: Awaitable[_Result]) -> _Result:
     import asyncio
 
     order_asyncio()
-    has_succeeded, view.task = False, id(asyncio.current_task())
+    view.task = id(asyncio.current_task())
     try:
         result = await job
-        has_succeeded = True
-        return result
-    finally:
-        if view.level is not None:
-            await view.level.finish(has_succeeded)
+    except BaseException as error:
+        from . import leftovers
+
+        await leftovers.unwind(view.job, view.level, error)
+        raise
+    if view.level is not None:
+        await view.level.finish(True)
+    return result

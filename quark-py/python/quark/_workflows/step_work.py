@@ -270,13 +270,15 @@ class Work:
             if self.undo is not None:  # Only its outcome tells whether it has taken effect.
                 return asyncio.run_coroutine_threadsafe(awaited(), loop).result()
             try:
-                return LoopCall(awaited, loop).result(lambda: self._is_job_told() or step.has_lost())
+                return LoopCall(awaited, loop).result(lambda: self._is_job_told(level) or step.has_lost())
             except asyncio.CancelledError:
                 step.cancel()
                 raise
 
-    def _is_job_told(self) -> bool:
+    def _is_job_told(self, level: Level) -> bool:
         """A thread learns of the end of a drain only by asking. Within the step, that would ask for its timeout too."""
+        if level.cleans_up:
+            return not level.steps.needs_clean_up
         request = self._level.job.request
         return request is None or contextvars.Context().run(lambda: request.is_abandoned)
 

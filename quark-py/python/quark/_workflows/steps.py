@@ -39,9 +39,11 @@ from .._runtime.tracebacks import traceback_text
 from .._runtime.types import Seconds
 from .._values.converter import Role
 from .._values.messages import UnfitResult, shortened
+from .clean_up import handles_cancellation, is_running_clean_up
 from .step_levels import (
     CurrentStep,
     Level,
+    OpenWait,
     check_unchanged,
     current_level,
     effect_so_far,
@@ -95,6 +97,7 @@ class _Plan:
     signal: Optional[str] = None
     if_past: Optional[str] = None
     is_in_branch: bool = False
+    cleans_up: bool = False
 
 
 def _import_for_loops() -> "tuple[Any, Callable[[], _quark.Bridge]]":
@@ -161,7 +164,16 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
     def __init__(self, level: Level, plan: _Plan) -> None:
         self._level, self._plan, self._annotation = level, plan, EMPTY
         self._coroutine: Optional[Coroutine[Any, Any, _Result]] = None
+        self._follows_cancellation = handles_cancellation()
+        #: The identity of the task that has made it, if that may matter.
+        self._maker = id(_asynchronous()[0].current_task()) if level.left_pending and has_running_loop() else None
+        #: The line of a timer of asyncio around it in its own task, which cannot be seen while that task runs.
+        self._timer: Optional[str] = None
         level.unawaited.add(id(self), plan.name, sys._getframe(3))
+
+    @property
+    def _waits(self) -> bool:
+        return self._is_wait or self._plan.kind == "child"
 
     def __bool__(self) -> bool:
         """`if quark.until(…):` would go on without the wait."""
@@ -188,6 +200,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         if has_running_loop():
             raise RuntimeError(f"{self._plan.name!r}: blocking() would block the event loop; use await")
         try:
+            self._note_clean_up()
             step = self._begin(None)
             try:
                 report: _Report = False
@@ -210,18 +223,45 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
             raise _cancellation(error) from None
         raise AssertionError("a hold ends with the run")
 
+    def _note_clean_up(self) -> bool:
+        """Returns true for an outermost step of the clean-up of a cancelled job."""
+        level = self._level = current_level(f"the step {self._plan.name!r}")
+        if level.steps.needs_clean_up:
+            self._plan.cleans_up = level.cleans_up or self._follows_cancellation or is_running_clean_up()
+        return self._plan.cleans_up and not level.cleans_up
+
     async def _run(self) -> _Result:
+        if not self._note_clean_up():
+            return await self._follow()
+        # The cancellation may be on its way yet, or come once more through a `TaskGroup`.
+        asyncio = _asynchronous()[0]
+        task: asyncio.Task[_Result] = asyncio.create_task(self._follow())
+        while not task.done():
+            try:
+                await end_of(task)
+            except asyncio.CancelledError:
+                if not self._level.steps.needs_clean_up:
+                    task.cancel()
+        return task.result()
+
+    async def _follow(self) -> _Result:
         asyncio, bridge = _asynchronous()
         to_loop = bridge()
         task: Any = asyncio.current_task(to_loop.loop())
         if self._level.has_cancelled_branch(task):
             await asyncio.sleep(0)  # The losers of a race leave their steps, so that this one is not beside them.
         try:
+            if self._level.left_pending and not self._level.steps.needs_clean_up:
+                if (problem := self._level.forgotten_wait(id(task), self._maker)) is not None:
+                    raise Misfit(problem)
             step = self._begin(task)
             try:
                 self._level.enter(task, step, self._is_wait)
                 if self._plan.is_in_branch or step.finish() is not None:
-                    self._enter_race(task)
+                    self._level.enter_race(task, _new_races)
+                if self._waits:
+                    self._level.waits[task] = OpenWait(self._plan.name, self._plan.kind, task.get_coro() is self)
+                    task.get_loop().call_soon(self._look_for_timer, task, context=contextvars.Context())
                 report: _Report = False
                 while True:
                     waiting = step.next(to_loop, report)
@@ -235,6 +275,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                 if self._plan.kind == "signal" and self._level.is_within_finished:
                     raise asyncio.CancelledError("the wait has lost its race, and leaves its signal to the next one")
             except asyncio.CancelledError:
+                self._refuse_timer(task)
                 step.cancel()
                 self._level.unawaited.note_cancellation()
                 raise
@@ -250,14 +291,20 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
             raise _cancellation(error) from None
         await hold(self._level, reason, ends_job)
 
-    def _enter_race(self, task: "asyncio.Task[Any]") -> None:
-        plan, races = self._plan, self._level.enter_race(task, _new_races)
-        if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
-            text = (
-                "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at "
-                "%s; await it again, or use quark.race in new jobs"
-            )
-            warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
+    def _look_for_timer(self, task: "asyncio.Task[Any]") -> None:
+        from .._fence.waiting_tasks import line_of_timer
+
+        if (wait := self._level.waits.get(task)) and wait.name == self._plan.name and not wait.is_alone:
+            self._timer = line_of_timer(task)
+
+    def _refuse_timer(self, task: "asyncio.Task[Any]") -> None:
+        """Follows a cancellation. If that can be the work of a timer, the job must not go on from it."""
+        from .timers import problem_of_timer, timer_around
+
+        level = self._level
+        if self._waits and not (level.job.is_cancelled or level.is_within_finished or level.steps.needs_clean_up):
+            if (line := self._timer or timer_around(task, level)) is not None:
+                raise Misfit(problem_of_timer(self._plan.name, line))
 
     async def _next_in_turn(self, step: _quark.OpenStep, task: "asyncio.Task[Any]", waiting: Any) -> tuple[str, Any]:
         """Returns what a step does next. In a race, its result or error waits for the earlier ones."""
@@ -432,10 +479,14 @@ class Step(_Entry[_Result]):
         return result
 
     def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
-        """`given` is the result of a child, and None for an attempt."""
-        level, before = self._level_of_attempt(step), contextvars.copy_context()
-        token, level.thread = running_step.set(level), threading.get_ident()
-        outer_origin = requests.current.set(level.origin)
+        """`given` is the result of a child, and None for an attempt. No replay would set its context variables."""
+        return contexts.separate().run(self._attempt_blocking, step, given)
+
+    def _attempt_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
+        level = self._level_of_attempt(step)
+        level.thread = threading.get_ident()
+        running_step.set(level)
+        requests.current.set(level.origin)
         try:
             if given is not None:
                 return cast(CallWork, self._work).encoded_from_child(step, given, self._results)
@@ -448,16 +499,6 @@ class Step(_Entry[_Result]):
             if given is not None and isinstance(error, Misfit):
                 raise
             return self._failed(level, error)
-        finally:
-            running_step.reset(token)
-            requests.current.reset(outer_origin)
-            # The function of an `async def` job's step has a context of its own. This one has the job's.
-            for name in contexts.set_since(before):
-                text = (
-                    "the step %r of %s has set the context variable %r, which a replay will not do: "
-                    "return the value, and set it in the job"
-                )
-                warn_once(f"context variable {name}", text, self._plan.name, level.actor.type_name, name)
 
     async def _do(self, step: _quark.OpenStep, given: Any, loop: "asyncio.AbstractEventLoop") -> _Report:
         asyncio, bridge = _asynchronous()
@@ -465,6 +506,7 @@ class Step(_Entry[_Result]):
             return self._do_blocking(step, given)
         # In a task of its own, so that a cancellation from outside is told from one that the function raises.
         level = self._level_of_attempt(step)
+        level.waiter = asyncio.current_task(loop)
         attempt = contexts.separate().run(loop.create_task, self._attempt(step, level, loop))
         try:
             if self._plan.timeout is None:
@@ -475,8 +517,9 @@ class Step(_Entry[_Result]):
                 await asyncio.wait([attempt])
                 return attempt.cancelled() or attempt.result()
         except asyncio.CancelledError:
+            self._level.unwind(level.waiter)
+            is_spared = await self._outlasts_failure(step, attempt, level)
             step.abandon()
-            self._level.unwind(asyncio.current_task())
             # A step with an undo goes on, because only its outcome tells whether it has taken effect.
             while self._plan.has_undo and not attempt.done() and not level.job.is_cancelled:
                 with contextlib.suppress(asyncio.CancelledError):
@@ -494,7 +537,7 @@ class Step(_Entry[_Result]):
             if isinstance(report, bytes) or isinstance(report, tuple) and report[2]:
                 with contextlib.suppress(HandlerFailedError, CallCancelledError):
                     await step.next(bridge(), report)
-            elif report and self._plan.has_undo and not level.job.is_cancelled:
+            elif report and (self._plan.has_undo or is_spared) and not level.job.is_cancelled:
                 # This sends the failure to the store. The next attempt is left to a later run.
                 if (next_attempt := step.next(bridge(), report)) is not None:
                     next_attempt.cancel()
@@ -504,6 +547,17 @@ class Step(_Entry[_Result]):
                 level, RuntimeError("the function has raised CancelledError, although its step was not cancelled")
             )
         return attempt.result()
+
+    async def _outlasts_failure(self, step: _quark.OpenStep, attempt: "asyncio.Future[_Report]", level: Level) -> bool:
+        """Lets an attempt go on that runs beside a failure, up to its next inner step. Returns true if it has ended."""
+        if not self._level.spares_attempts or level.began is None or step.has_lost():
+            return False
+        level.cancel_steps()
+        while self._level.spares_attempts and not attempt.done() and not level.job.is_cancelled:
+            with contextlib.suppress(_asynchronous()[0].CancelledError):
+                if not await self._ends_in_time(attempt, level):
+                    break
+        return attempt.done()
 
     async def _ends_in_time(self, attempt: "asyncio.Future[_Report]", level: Level) -> bool:
         import asyncio
@@ -517,19 +571,22 @@ class Step(_Entry[_Result]):
         level = Level(self._level.job, self._level.actor, step.steps(), CurrentStep(*step.attempt), self._level)
         level.takes_steps = not (self._plan.timeout or self._plan.has_undo or self._plan.limits)
         level.timeout, level.attempt = self._plan.timeout, step
+        level.cleans_up = level.cleans_up or self._plan.cleans_up
         return level
 
     async def _attempt(self, step: _quark.OpenStep, level: Level, loop: "asyncio.AbstractEventLoop") -> _Report:
-        has_succeeded = False
         level.task = id(_asynchronous()[0].current_task(loop))
         running_step.set(level)  # The context is that of the attempt's own task.
         requests.current.set(level.origin)
         try:
             try:
                 result = await self._work.run(step, self._results)
-                has_succeeded = True
-            finally:
-                await level.finish(has_succeeded)
+            except BaseException as error:
+                from . import leftovers
+
+                await leftovers.unwind(level.job, level, error)
+                raise
+            await level.finish(True)
             level.check_awaited(is_over=True)
             return result
         except (Withdrawn, Discarded):
@@ -540,9 +597,6 @@ class Step(_Entry[_Result]):
             stray_threads.watch(error)
             raise
         except Exception as error:
-            from . import stray_branches
-
-            stray_branches.watch(error)
             return self._failed(level, error)
 
     def _failed(self, level: Level, raised: BaseException) -> _Report:
@@ -554,7 +608,7 @@ class Step(_Entry[_Result]):
             return message, data, False, None, error.code
         if isinstance(error, Unstorable):
             message = requests.describe(TypeError(str(error)))
-        if not level.job.is_cancelled:
+        if level.cleans_up or not level.job.is_cancelled:
             level.job.note_traceback(message, traceback_text(raised))
             runner.note_failure(level.job, raised, True)
             name = level.step and level.step.name

@@ -298,6 +298,11 @@ impl JobCode {
         self.lock().grace.is_in_process()
     }
 
+    /// Returns the time that the job's code gets to end after a cancellation.
+    pub(crate) fn grace(&self) -> Duration {
+        self.lock().grace.time(CodeKind::Job, StopReason::Cancelled).unwrap_or_default()
+    }
+
     /// Names what the code runs on.
     pub(crate) fn carrier(&self) -> &'static str {
         if self.is_in_process() { "process" } else { "thread" }

@@ -66,7 +66,7 @@ impl Grace {
     }
 
     /// Returns `None` if such code is never given up for this reason.
-    fn time(self, kind: CodeKind, reason: StopReason) -> Option<Duration> {
+    pub(super) fn time(self, kind: CodeKind, reason: StopReason) -> Option<Duration> {
         let default = match (kind, reason) {
             (CodeKind::StepWithUndo, StopReason::StepTimeout) => GRACE_OF_STEP,
             (CodeKind::StepWithUndo, _) => return None,

@@ -142,7 +142,7 @@ impl Journal {
     /// nothing then.
     pub(crate) fn cancel_step(&self, cancellation: Cancellation) {
         self.excuse_branches(cancellation.level);
-        if !self.is_leaving() {
+        if !self.is_leaving() && !self.is_cleaning_up() {
             self.change(|inner| inner.way.cancel(cancellation));
             self.step_cancelled.notify_one();
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quark_core::Error;
+use quark_core::{Error, ErrorKind};
 
 use super::{Inner, Journal};
 use crate::rules::workflows::path::StepPath;
@@ -26,6 +26,10 @@ impl Verdict {
         self.error = self.error.take().or(error);
     }
 
+    pub(super) fn kind(&self) -> Option<ErrorKind> {
+        self.error.as_ref().map(Error::kind)
+    }
+
     pub(super) fn is_given(&self) -> bool {
         self.error.is_some()
     }
@@ -41,7 +45,7 @@ impl Inner {
     }
 
     pub(super) fn may_run(&self, path: &StepPath) -> bool {
-        !self.verdict.is_given() || self.entries.leads_to_unsettled(path)
+        !self.verdict.is_given() || self.entries.leads_to_unsettled(path) || self.runs_for_clean_up(path)
     }
 
     /// Returns false while the error of this step could make the job's code drop a step with an undo.
@@ -117,10 +121,12 @@ impl Journal {
         self.lock().may_run(path)
     }
 
-    /// Returns true if this run cannot end the job without success: another one may still settle a step, or knows more.
+    /// Returns true if this run cannot end the job without success: another one may still settle a step or clean up, or knows more.
     pub(crate) fn needs_another_run(&self) -> bool {
         let inner = self.lock();
-        inner.is_unsure || !inner.entries.is_settled() && !inner.verdict.precedes_run
+        inner.is_unsure
+            || inner.clean_up.is_owed
+            || !inner.entries.is_settled() && !inner.verdict.precedes_run
     }
 
     /// See [`Inner::may_give_error`].

@@ -1,0 +1,65 @@
+"""Ends the asyncio tasks that a job, a message or the attempt of a step leaves behind when it fails or is cancelled."""
+
+import asyncio
+import contextvars
+from typing import TYPE_CHECKING, Any, Optional
+
+from .._fence.callbacks import group_of, waiters_of
+from .._fence.waiting_tasks import context_of, frames_of
+from .._runtime.owner import running, running_step
+from .clean_up import is_cleaning_up
+
+if TYPE_CHECKING:
+    from .._host.lifecycle import Job
+    from .step_levels import Level
+
+
+async def unwind(job: "Job", level: "Optional[Level]", error: BaseException) -> None:
+    """Follows the code of a job or of an attempt that has raised, in its task. A job without steps has no level."""
+    is_failure = isinstance(error, Exception) and not job.is_cancelled
+    try:
+        if job.is_cancelled and isinstance(error, (Exception, asyncio.CancelledError)):
+            if (tasks := _others()) and job.steps().is_cleaning_up:
+                await _end(tasks, [task for task in tasks if not is_cleaning_up(task)], None)
+    finally:
+        if level is not None:
+            await level.finish(False, spares_attempts=is_failure)
+    if is_failure and (tasks := _others()):
+        await _end(tasks, tasks, (job.steps() if level is None else level.steps).fail())
+
+
+async def end_branches() -> None:
+    """Follows the turn of a message that has failed. An actor may keep tasks, so only those of a ``gather`` end."""
+    tasks = [task for task in _others() if _is_gathered(task)]
+    await _end(tasks, tasks, None)
+
+
+async def _end(tasks: "list[asyncio.Task[Any]]", cancelled: "list[asyncio.Task[Any]]", grace: Optional[float]) -> None:
+    for task in cancelled:
+        task.cancel()
+    if tasks:
+        await asyncio.wait(tasks, timeout=grace)
+
+
+def _others() -> "list[asyncio.Task[Any]]":
+    """Returns the tasks that the running code has created. Those of libraries may serve others, as in a pool."""
+    own, others = _owners_in(contextvars.copy_context()), asyncio.all_tasks() - {asyncio.current_task()}
+    found = (task for task in others if _owners_in(context_of(task)) == own)
+    return [task for task in found if _is_gathered(task) or not _is_of_library(task)]
+
+
+def _owners_in(context: contextvars.Context) -> tuple[int, int]:
+    owner = context.get(running)
+    ticket = getattr(owner, "ticket", None)
+    return id(owner if ticket is None else ticket._view), id(context.get(running_step))
+
+
+def _is_gathered(task: "asyncio.Task[Any]") -> bool:
+    return any(map(group_of, waiters_of(task)))
+
+
+def _is_of_library(task: "asyncio.Task[Any]") -> bool:
+    for frame in frames_of(task)[:1]:
+        is_ours = str(frame.f_globals.get("__name__")).startswith("quark.")
+        return is_ours or "site-packages" in frame.f_code.co_filename or "dist-packages" in frame.f_code.co_filename
+    return False
