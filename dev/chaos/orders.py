@@ -108,17 +108,17 @@ class Tasks:
                 time.sleep(plan.slow / 3)
             return run
 
-        @quark.task(retry=quark.Retry())
+        @quark.task(retry=quark.Retry(attempts=None, pauses=(1, 60)))
         def errand(order: str, part: str) -> List[str]:
             return [work(order, part)]
 
-        @quark.task(retry=quark.Retry())
+        @quark.task(retry=quark.Retry(attempts=None, pauses=(1, 60)))
         def tour(order: str, part: str) -> List[str]:
             there = quark.step("there", work, order, f"{part}-there").blocking()
             quark.sleep("rest", Plan(order).cooling).blocking()
             return [there, quark.step("back", work, order, f"{part}-back").blocking()]
 
-        @quark.task(retry=quark.Retry())
+        @quark.task(retry=quark.Retry(attempts=None, pauses=(1, 60)))
         async def approval(order: str) -> List[str]:
             before = await quark.step("before", errand, order, "before")
             await quark.step("take", self.silo.actor(Stock, Plan(order).item).enter, order, "taken", await quark.until("count"))

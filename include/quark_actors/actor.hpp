@@ -278,9 +278,13 @@ struct RunningTurn {
         const bool is_call = quark_turn_request(turn) != nullptr && !quark_turn_is_repeated(turn);
         if (is_call || actor.actor_kind_ == nullptr) return;
         const std::vector<IsFinal> *const of_step = static_cast<const std::vector<IsFinal> *>(RunningStep::never(turn));
-        for (const IsFinal &is_final : of_step != nullptr ? *of_step : actor.actor_kind_->never) {
-            if (caught([&] { return Result<bool>(is_final(error)); }).value_or(false)) quark_turn_give_up_on_failure(turn);
-        }
+        const auto ask = [&](const std::vector<IsFinal> &never) {
+            for (const IsFinal &is_final : never) {
+                if (caught([&] { return Result<bool>(is_final(error)); }).value_or(false)) quark_turn_give_up_on_failure(turn);
+            }
+        };
+        ask(actor.actor_kind_->never);
+        if (of_step != nullptr) ask(*of_step);
     }
 };
 

@@ -17,15 +17,16 @@ using IsFinal = std::function<bool(const std::exception &)>;
 
 /// How the messages, jobs and reminders of an actor type are repeated after a failure; see ActorOptions::retry_policy. Each
 /// function returns a changed copy: `quark::Retry().attempts(5).never<std::invalid_argument>()`. With an invalid value, the silo
-/// does not start.
+/// does not start. A policy inherits what it leaves out: that of a step from its task or type, and that of a task from the
+/// default of five attempts, with pauses from 10 s to 10 min.
 class [[nodiscard]] Retry {
 public:
-    /// Gives up when the method has failed this often, so 1 means no repetition.
+    /// Gives up when the method has failed this often, so 1 means no repetition. UINT32_MAX sets no limit.
     Retry attempts(std::int64_t count) const {
         Retry copy = *this;
         return copy.attempts_ = count, copy;
     }
-    /// Gives up at a failure that comes this long after the first one.
+    /// Gives up at a failure that comes this long after the first one. Without attempts(), no limit of attempts is then inherited.
     Retry give_up_after(std::chrono::milliseconds time) const {
         Retry copy = *this;
         return copy.give_up_after_ = time, copy;
@@ -36,7 +37,7 @@ public:
         return copy.first_pause_ = first, copy.longest_pause_ = longest, copy;
     }
     /// Gives up at once if this is true for what a method throws, or for the Error that it returns. It adds to earlier calls of
-    /// never(), and may run on several threads at once. If it throws, it counts as false.
+    /// never() and to the inherited ones, and may run on several threads at once. If it throws, it counts as false.
     Retry never(std::function<bool(const std::exception &)> is_final) const {
         Retry copy = *this;
         if (is_final) copy.never_.push_back(std::move(is_final));

@@ -83,7 +83,7 @@ public:
     template <class Name, class = std::enable_if_t<std::is_convertible_v<const Name &, std::string_view>>>
     Step(const Name &name, const char *file = __builtin_FILE(), int line = __builtin_LINE()) : name_(name), file_(file), line_(line) {}
 
-    /// Replaces the policy of the actor's type, or that of a child.
+    /// Sets a policy that inherits what it leaves out from that of the task or the actor's type, which for a child is its own.
     Step retry(Retry policy) const {
         Step copy = *this;
         return copy.retry_ = std::move(policy), copy;

@@ -37,7 +37,7 @@ public:
     }
     /// Only the workers of this queue take the task.
     Terms queue(std::string_view name) const { return text("queue", name); }
-    /// The task is cancelled unless its code has begun within this time.
+    /// The task is cancelled unless its code has begun within this time after it is due.
     Terms expires(std::chrono::milliseconds time) const { return after("expires", time); }
     Terms expires_at(std::chrono::system_clock::time_point time) const { return at("expires", time); }
     /// Names a tenant. Within a task and a priority, workers go round the keys that have ready jobs.

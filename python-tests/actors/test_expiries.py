@@ -159,42 +159,58 @@ async def test_an_outdated_index_ends_no_job_early(quark_cluster, each_store, sm
         assert await listed(each_store, "cancelled") == {later.id}
 
 
-@pytest.mark.parametrize("time", ["delay", "expires"])
-def test_a_start_that_expires_before_its_delay_ends_is_stored_with_one_warning(quark_cluster, caplog, time):
-    task = quark.task(name=f"remind_{time}")(lambda: None)
+@all_stores
+@pytest.mark.parametrize("form", ["duration", "time", "passed time"])
+@pytest.mark.parametrize("id", [None, 1])
+async def test_a_duration_counts_from_when_the_job_is_due(quark_cluster, each_store, sms, checkout, form, id):
+    async with quark_cluster.silo("a", tasks=[checkout], **each_store):
+        hours = -1 if form == "passed time" else 1
+        delay = 3600 if form == "duration" else quark.now() + timedelta(hours=hours)
+        job = await sms.using(id=id, delay=delay, expires=600).astart("at most ten minutes late")
+        await quark_cluster.advance(hours=max(hours, 0), minutes=5)
+        assert await listed(each_store, "queued") == {job.id}
+        await quark_cluster.advance(minutes=10)
+        assert await listed(each_store, "cancelled") == {job.id} and not await listed(each_store, "problem")
 
-    def start(**seconds):
-        return task.using(**{**seconds, time: quark.now() + timedelta(seconds=seconds[time])}).start()
 
-    start(delay=600, expires=3600)
-    assert "never run" not in caplog.text
-    assert [start(delay=3600, expires=600).status() for _ in range(3)] == ["queued"] * 3
-    [warning] = [text for text in caplog.messages if "never run" in text]
-    assert f"a job of remind_{time} " in warning and "expires=time + …" in warning
+def test_a_time_that_precedes_the_end_of_the_delay_is_refused(quark_cluster, sms):
+    soon = quark.now() + timedelta(minutes=10)
+    for delay in (3600, soon + timedelta(hours=1)):
+        with pytest.raises(quark.InvalidArgumentError, match="must be later than the end of the delay"):
+            sms.using(delay=delay, expires=soon).start("never")
+    assert sms.using(delay=60, expires=soon).start("in time").status() == "queued"
 
 
-def test_the_function_of_sql_warns_of_that_too(postgres_url, cluster_name):
+def test_a_child_is_refused_for_that_only_when_it_is_started(quark_cluster, sms, runs):
+    deadline = quark.now() + timedelta(minutes=10)
+
+    @quark.task
+    async def campaign() -> None:
+        await quark.step("early", sms.using(delay=60, expires=deadline), "early")
+        await quark.sleep("pause", 3600)
+        await quark.step("late", sms.using(delay=60, expires=deadline), "late")
+
+    with quark_cluster.worker(tasks=[sms, campaign]):
+        job = campaign.start()
+        for seconds in (120, 3600):
+            quark_cluster.settle()
+            quark_cluster.advance(seconds=seconds)
+        with pytest.raises(quark.JobFailed, match="late.*must be later than the end of the delay"):
+            job.result()
+    assert runs == ["early"]
+
+
+def test_the_function_of_sql_has_the_same_rules(postgres_url, cluster_name):
     with psycopg.connect(postgres_url, autocommit=True) as connection:
         connection.execute(quark._quark.postgres_schema())
-        notices = []
-        connection.add_notice_handler(lambda notice: notices.append((notice.severity, notice.message_primary[:29])))
-        for delay, expires in (("2100-01-01T00:00Z", 600), (600, "2020-01-01T00:00Z"), (600, "2100-01-01T00:00Z")):
-            options = json.dumps({"delay": delay, "expires": expires})
-            connection.execute(
-                "SELECT quark.start_task_with('remind', '[]', %s, cluster => %s)", [options, cluster_name]
-            )
-    assert notices == [("WARNING", "a job of remind can never run")] * 2
 
+        def minutes_to_expiry(delay, expires):
+            start = "SELECT quark.start_task_with('remind', '[]', %s, cluster => %s)"
+            [id] = connection.execute(start, [json.dumps({"delay": delay, "expires": expires}), cluster_name]).fetchone()
+            left = "SELECT round((expires - quark.now_ms()) / 60000.0) FROM quark.job WHERE job = decode(%s, 'hex')"
+            return connection.execute(left, [id[-32:]]).fetchone()[0]
 
-@pytest.mark.parametrize("is_replacement", [False, True])
-async def test_a_job_that_expires_before_the_time_of_its_delay_is_a_problem(quark_cluster, sms, is_replacement):
-    store, in_an_hour = {"storage": quark_cluster.url}, quark.now() + timedelta(hours=1)
-    async with quark_cluster.silo("a", tasks=[sms]):
-        if is_replacement:
-            await sms.using(id=1, delay=3000).astart("old")
-        mistake = await sms.using(id=1, delay=in_an_hour, expires=600, if_exists="replace").astart("mistake")
-        # A deadline that comes before a pause has ended may well be meant.
-        await sms.using(delay=7200, expires=in_an_hour).astart("too late")
-        await quark_cluster.advance(hours=3)
-        assert len(await listed(store, "cancelled")) == 2 and await listed(store, "problem") == {mistake.id}
-        assert "could never run, because its delay lasts until" in (await mistake.info()).error
+        later, earlier = ((quark.now() + timedelta(hours=hours)).isoformat() for hours in (1, -1))
+        assert [minutes_to_expiry(delay, 600) for delay in (3600, later, earlier, None)] == [70, 70, 10, 10]
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match="must be later than the end of the delay"):
+            minutes_to_expiry(7200, later)

@@ -1,4 +1,4 @@
-"""The times that a reminder skips while its last job has not ended, and the job that catches up with them."""
+"""The times of a reminder that come while its last job has not ended, and the job that follows for them."""
 
 import asyncio
 import contextlib
@@ -64,13 +64,13 @@ async def pass_hours(cluster, count):
 
 
 async def skip_two_times(cluster, silo, by_cron=False):
-    """Returns the job for which they were skipped."""
+    """Returns the job behind which they wait."""
     await silo.actor(Reports, "1").begin(by_cron)
     await pass_hours(cluster, 1)
     await until("the first job runs", lambda: runs)
     await pass_hours(cluster, 2)
     assert hours() == [(0, 0)]
-    [first] = [job async for job in silo.jobs(Reports)]
+    first, _ = sorted([job async for job in silo.jobs(Reports)], key=lambda job: job.sent)
     return first.id
 
 
@@ -93,8 +93,8 @@ async def test_skipped_times_come_as_one_job_after_a_failure_also_on_another_sil
         assert hours() == [(0, 0), (1, 1), (3, 0)]
 
 
-@pytest.mark.parametrize(("status", "later"), [("refused", [(1, 1)]), ("done", []), ("cancelled", [])])
-async def test_skipped_times_stay_skipped_after_a_success_or_a_cancellation(quark_cluster, status, later):
+@pytest.mark.parametrize(("status", "later"), [("refused", [(1, 1)]), ("done", [(1, 1)]), ("cancelled", [])])
+async def test_one_job_follows_for_the_passed_times_unless_the_last_was_cancelled(quark_cluster, status, later):
     async with quark_cluster.silo("a", actors=[Reports]) as silo:
         first = silo.job(await skip_two_times(quark_cluster, silo))
         await (first.cancel() if status == "cancelled" else silo.actor(Reports, "1").end_first(status))
@@ -123,7 +123,7 @@ async def test_a_reminder_that_was_cancelled_does_not_catch_up(quark_cluster):
         await silo.actor(Reports, "1").stop()
         await silo.actor(Reports, "1").end_first("failed")
         assert await ended(quark_cluster, first) == "failed"
-        assert [job.id async for job in silo.jobs(Reports)] == [first.id]
+        assert hours() == [(0, 0)] and not [job async for job in silo.jobs(Reports) if not job.ended]
 
 
 async def test_a_job_without_steps_that_is_set_aside_after_a_day_does_not_cost_the_next_day(quark_cluster):

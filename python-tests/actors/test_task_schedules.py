@@ -119,7 +119,7 @@ async def test_a_schedule_is_replaced_and_removed_in_each_store(cluster, each_st
         assert (RUNS[1:], stored(*place)) == ([("third", 15, 0, 0)], ([], []))
 
 
-async def test_times_are_skipped_while_the_last_job_runs_and_caught_up_once_if_that_fails(cluster):
+async def test_the_times_that_pass_while_the_last_job_runs_come_as_one_job(cluster):
     async with cluster.silo("a", tasks=[scheduled_digest]):
         await ann.prepare("slow", takes=170, fails=True).aschedule(cron="0 * * * *")
         await pass_hours(cluster, 1)

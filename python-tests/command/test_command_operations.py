@@ -174,8 +174,8 @@ async def test_an_outage_is_mended_with_the_command(storage):
 async def test_a_cron_that_skips_and_the_line_of_a_hanging_step_are_named(storage):
     async with silo_on(storage, [Billing, Wallet]) as silo:
         await quark.start(silo.actor(Wallet, "ann").hang)
-        await problems(silo, r"the cron of Billing.settle has skipped \d+ times?, because the job Billing:cron:")
-        assert re.search(r"Billing +cron +settle .*has skipped", await command(storage)("schedules"))
+        await problems(silo, r"the cron of Billing.settle is \d+ times? behind, because the job Billing:cron:")
+        assert re.search(r"Billing +cron +settle .* behind", await command(storage)("schedules"))
         status = await asyncio.to_thread(printed, "status", "Wallet/ann", "--membership", gossip(silo))
         assert "in never_answers: await asyncio.Event().wait()" in status
 

@@ -137,7 +137,7 @@ print(ended(sent).return_value[0], add.get_result(sent.id).task.queue_name, add.
             worker.wait_for("^running ")
             assert app.view(BEGINNING + code) == "2 mail READY"
 
-    def test_an_attempt_gets_the_task_as_it_was_enqueued_and_another_retry_policy_is_warned_of(app):
+    def test_an_attempt_gets_the_task_as_it_was_enqueued(app):
         others = """
 import quark
 TASKS["same"] = TASKS["default"]
@@ -151,14 +151,28 @@ signals.task_started.connect(show)
 for task in (add, add.using(queue_name="mail"), add.using(backend="same"), add.using(backend="patient")):
     task.enqueue(1)
 """
-        *seen, warning = app.view(BEGINNING + code).splitlines()
+        seen = app.view(BEGINNING + code).splitlines()
         assert seen == [
             "default default default",
             "default default mail",
             "same same default",
             "patient patient default",
         ]
-        assert "shop.tasks.add is sent to the backend 'patient', but keeps the retry policy of 'default'" in warning
+
+    def test_a_job_has_the_retry_policy_of_the_backend_that_it_is_sent_to(app):
+        policies = """
+import quark
+TASKS["once"] = TASKS["default"]
+TASKS["default"] = {**TASKS["default"], "OPTIONS": {"retry": quark.Retry(pauses=(0.01, 0.01))}}
+"""
+        app.configure(more=SETTINGS + policies)
+        charge = "from django.tasks import task\n@task\ndef charge():\n    raise ConnectionError\n"
+        app.write({"shop/payments.py": charge})
+        code = "from shop.payments import charge; print(charge.using(backend='once').enqueue().id, charge.enqueue().id)"
+        ids = app.view(code).split()
+        with app.silo():
+            code = f"print([ended(default_task_backend.get_result(id)).attempts for id in {ids}])"
+            assert app.view(BEGINNING + code) == "[1, 5]"
 
     def test_a_worker_runs_the_tasks_of_any_module_of_an_app_and_cuts_off_no_job_for_that(app):
         outside = LATE.format("outside") + "print('outside is imported')\n"

@@ -1,5 +1,8 @@
 """Tasks in a Django project: from the migration to its tests, and the connections of a worker."""
 
+import subprocess
+import sys
+
 import django
 import pytest
 
@@ -22,9 +25,6 @@ def count() -> int:
 @quark.task
 async def buy() -> str:
     return await quark.until("paid")
-
-@quark.cron("0 3 * * *")
-def forgotten() -> None: ...
 
 @quark.task
 def fail() -> None:
@@ -241,12 +241,18 @@ print(job.result(20))
 
 
 @both_databases
-def test_a_signal_follows_the_transaction_and_a_schedule_without_a_task_is_named(app, is_sqlite):
+def test_a_signal_follows_the_transaction(app, is_sqlite):
     app.migrate()
-    with app.silo() as worker:
+    with app.silo():
         said = app.view(SIGNALS)
     assert said.startswith("committed")
-    assert "shop.tasks.forgotten has @quark.cron, but will not run" in worker.text
+
+
+def test_a_worker_refuses_a_schedule_without_a_task(app):
+    app.migrate()
+    app.write({"shop/tasks.py": 'import quark\n@quark.cron("0 3 * * *")\ndef forgotten() -> None: ...\n'})
+    ended = subprocess.run([sys.executable, "manage.py", "quark"], cwd=app.folder, capture_output=True, text=True, timeout=60)
+    assert ended.returncode == 2 and "shop.tasks.forgotten has @quark.cron, but would never run" in ended.stderr
 
 
 def test_other_databases_are_named_at_a_start_and_at_the_first_write(app):

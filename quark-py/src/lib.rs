@@ -37,7 +37,6 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<values::operations::Receipt>()?;
     module.add_function(wrap_pyfunction!(values::operations::check_task_name, module)?)?;
     module.add_function(wrap_pyfunction!(values::attempt_policy::check_attempt_policy, module)?)?;
-    module.add_function(wrap_pyfunction!(values::operations::task_retries, module)?)?;
     module.add_function(wrap_pyfunction!(actors::jobs::open_files, module)?)?;
     module.add_function(wrap_pyfunction!(values::start_options::check_terms, module)?)?;
     module.add_function(wrap_pyfunction!(values::start_options::options_json, module)?)?;
@@ -78,6 +77,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(actors::custom_store::check_store, module)?)?;
     module.add_function(wrap_pyfunction!(actors::custom_store::postgres_schema, module)?)?;
     module.add_function(wrap_pyfunction!(actors::inherited_context::holds_slot, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::inherited_context::is_after_failure, module)?)?;
     module.add_function(wrap_pyfunction!(actors::inherited_context::note_stored_key, module)?)?;
     module.add_function(wrap_pyfunction!(actors::actor_host::log_tasks, module)?)?;
     module.add_function(wrap_pyfunction!(commands::web_command::require_http_token, module)?)?;

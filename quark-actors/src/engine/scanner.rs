@@ -31,6 +31,7 @@ use super::messages::intake::{self, ENQUEUE, MESSAGES, partition_id};
 use super::messages::{admission, census};
 use super::reminders::calls::{CompletedCall, ReminderCalls};
 use super::reminders::due::DueReminders;
+use super::reminders::unserved::UnservedSchedules;
 use super::runs::hold_news::{HELD, HoldNews};
 use super::wakeup::Wakeup;
 use crate::base::clock::{Alarm, Clock, Poller, WorkGuard};
@@ -73,6 +74,7 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
             link: link.clone(),
             own_store: Arc::new(StoreClient::new(StoreLink::for_tool(&store).on_clock(clock.clone()), None)),
             alarm: Alarm::new(clock.clone()),
+            unserved: Arc::default(),
             requests: Mutex::default(),
             silo: OnceLock::new(),
         });
@@ -99,7 +101,7 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
             }
             let (ended, calls) = mpsc::unbounded_channel();
             let reminder_calls = ReminderCalls::new(caller.clone(), shared.alarm.clone(), ended);
-            let reminders = DueReminders::new(reminder_calls, clock.clone());
+            let reminders = DueReminders::new(reminder_calls, clock.clone(), shared.unserved.clone());
             let (caller, last_time) = (caller.clone(), SystemTime::UNIX_EPOCH);
             tokio::spawn(Scanner { caller, store, clock, shared, reminders, last_time }.run(calls));
         })
@@ -113,6 +115,7 @@ struct Shared {
     own_store: Arc<StoreClient>,
     queues: Arc<DueQueues>,
     expiries: Arc<ExpiryWatch>,
+    unserved: Arc<UnservedSchedules>,
     alarm: Arc<Alarm>,
     /// The partitions whose reminders are to be read now; `None` for a look at everything.
     requests: Mutex<BTreeSet<Option<u16>>>,
@@ -311,7 +314,14 @@ impl Handler for ScannerHandler {
     }
 
     fn job_troubles(&self) -> Vec<JobTrouble> {
-        if self.is_for_messages { self.shared.queues.job_census().troubles() } else { Vec::new() }
+        if self.is_for_messages {
+            return self.shared.queues.job_census().troubles();
+        }
+        self.shared
+            .silo
+            .get()
+            .map(|(caller, _)| self.shared.unserved.troubles(&caller.view()))
+            .unwrap_or_default()
     }
 
     fn collect_metrics(&self, metrics: &mut MetricSet) {

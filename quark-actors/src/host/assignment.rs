@@ -730,7 +730,7 @@ impl<H: Host> HostAssignment<H> {
             }
         } else if is_repeated && is_postponement(&failure.error) {
             (failure.error, failure.is_refusal) = (failure.error.clone().marked_as_refusal(), true);
-        } else if is_repeated && self.given_never().is_none() {
+        } else if is_repeated {
             failure.error = self.slot.context().operations().retry_policy.judge(failure.error.clone());
         }
     }

@@ -30,7 +30,7 @@ pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> R
             "is a child, which cannot be given a function as `never`; give that policy to the job itself";
         return Err(Error::invalid("step", &plan.name, problem));
     }
-    let (priority, fairness_key) = (job.work().body().priority(), job.work().body().fairness_key());
+    let priority = job.work().body().priority();
     letter = letter.inheriting(job.work().body());
     if priority != 0 || plan.retry.is_some() || plan.timeout.is_some() {
         letter = letter.with_terms(|terms| {
@@ -39,14 +39,16 @@ pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> R
             terms.set_timeout(plan.timeout);
         });
     }
-    let mut child = letter.seal(None, job.context().caller().ok_or_else(silo_ended)?)?;
+    let caller = job.context().caller().ok_or_else(silo_ended)?;
+    let mut child = letter.seal_for_any_moment(None, &caller.view(), caller.max_payload())?;
     if let Some(terms) = child.body.terms.as_ref().filter(|terms| terms.if_exists() != IfExists::Queue) {
         return Err(terms.refusal_of_if_exists(
             "a child is always a job of its own; start it within the function of a step",
         ));
     }
-    if let Some(terms) = child.body.terms.as_mut().filter(|terms| terms.is_task && !fairness_key.is_empty()) {
-        terms.fairness_key.get_or_insert_with(|| fairness_key.to_owned());
+    // The job of an actor only keeps the key for its own children.
+    if let Some(key) = job.work().body().terms.as_ref().and_then(|terms| terms.fairness_key.as_ref()) {
+        child.body.terms.get_or_insert_default().fairness_key.get_or_insert_with(|| key.clone());
     }
     let own = job.work().body().parent.as_ref();
     let ancestors: Vec<_> =

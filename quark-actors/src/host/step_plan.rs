@@ -53,7 +53,7 @@ pub struct StepPlan {
     pub name: String,
     /// What it does.
     pub kind: StepKind,
-    /// Replaces the policy of the actor's type, or that of a child. Its [`never`](Retry::never) is asked about each failure.
+    /// Inherits from the policy of the actor's type, or from that of a child. Its [`never`](Retry::never) is asked about each failure.
     pub retry: Option<Retry>,
     /// The limit of each attempt. A host that can interrupt the attempt does so, and [reports](super::Report::TimedOut) that.
     /// A child has it as its own timeout.

@@ -19,8 +19,10 @@ pub struct TaskSettings {
 
 #[expect(clippy::missing_errors_doc, reason = "each is `INVALID_ARGUMENT`, and names the value")]
 impl TaskSettings {
-    /// The attempts of a task without a policy of its own, with its first and its longest pause.
-    pub const RETRIES: (u32, Duration, Duration) = (5, Duration::from_secs(10), Duration::from_secs(600));
+    /// Returns the policy from which that of each task inherits.
+    pub fn default_retry_policy() -> Retry {
+        Retry::new().attempts(5).pauses(Duration::from_secs(10), Duration::from_secs(600))
+    }
 
     /// Checks the name of a task, which was given as this argument.
     pub fn check_name(argument: &str, name: &str) -> Result<()> {
@@ -40,10 +42,10 @@ impl TaskSettings {
     /// Returns the defaults.
     pub fn new(name: &str) -> Result<Self> {
         Self::check_name("name", name)?;
-        let (mut settings, (attempts, first, longest)) = (Settings::default(), Self::RETRIES);
+        let mut settings = Settings::default();
         settings.options.methods = vec![(TASK_METHOD.to_owned(), "(…)".to_owned())];
         settings.operations.jobs = vec![TASK_METHOD.into()];
-        settings.operations.retry_policy = Retry::new().attempts(attempts).pauses(first, longest);
+        settings.operations.retry_policy = Self::default_retry_policy();
         Ok(Self { name: name.into(), queue: "default".to_owned(), settings })
     }
 
@@ -61,10 +63,10 @@ impl TaskSettings {
         Ok(())
     }
 
-    /// Replaces the whole policy.
+    /// Sets the policy, which inherits what it leaves out from the default.
     pub fn set_retry_policy(&mut self, policy: Retry) -> Result<()> {
         policy.check()?;
-        self.settings.operations.retry_policy = policy;
+        self.settings.operations.retry_policy = policy.inheriting(&Self::default_retry_policy());
         Ok(())
     }
 

@@ -15,7 +15,7 @@ use crate::storage::queues::{MessageId, Queue, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::values::reminder::DueCall;
 use crate::values::start_options::{
-    IfExists, StartOptions, TASK_METHOD, Terms, id_made_of, made_id, may_be_made,
+    AFTER_FAILURE, IfExists, StartOptions, TASK_METHOD, Terms, id_made_of, made_id, may_be_made,
 };
 use crate::values::typed_calls::{JSON, encode_stored_arguments};
 
@@ -127,7 +127,7 @@ impl Letter {
         self.with_terms(|terms| terms.queue = Some(queue.into()))
     }
 
-    /// Has a task end as cancelled if its code has not begun within this time from its start.
+    /// Has a task end as cancelled if its code has not begun within this time after it is due, which is at the end of its delay.
     pub fn expires(self, after: Duration) -> Self {
         self.with_terms(|terms| terms.set_expires_after(after))
     }
@@ -199,12 +199,15 @@ impl Letter {
         checked.map_err(|error| in_start_of(self.task_name().as_deref(), error))
     }
 
-    /// Returns a warning if the job can never run, for a host that logs it itself. Otherwise whatever sends the letter does. Not a stable
-    /// interface.
+    /// Checks that a job which is started now could run. Whatever sends the letter does so too. Not a stable interface.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
     #[doc(hidden)]
-    #[must_use]
-    pub fn take_warning(&self) -> Option<String> {
-        self.terms.as_ref()?.take_warning(&self.to.actor_type)
+    pub fn check_moment(&self) -> Result<()> {
+        let expiring = self.terms.as_ref().filter(|terms| terms.has_expiry());
+        let checked = expiring.map_or(Ok(()), |terms| terms.check_start_at(SystemTime::now()));
+        checked.map_err(|error| in_start_of(self.task_name().as_deref(), error))
     }
 
     /// Lets all starts of a task with this key meet, also without an id.
@@ -277,10 +280,21 @@ impl Letter {
         view: &View,
         limit: usize,
     ) -> Result<OutgoingMessage> {
-        self.check_terms()?;
-        if let Some(warning) = self.take_warning() {
-            tracing::warn!(target: quark_core::HANDLER, "{warning}");
+        self.check_moment()?;
+        self.seal_for_any_moment(author, view, limit)
+    }
+
+    /// The same for a child, whose letter is written again in each replay.
+    pub(crate) fn seal_for_any_moment(
+        mut self,
+        author: Option<&ActorKey>,
+        view: &View,
+        limit: usize,
+    ) -> Result<OutgoingMessage> {
+        if self.scope.as_ref().is_some_and(RequestScope::is_after_failure) {
+            self = self.with_terms(Terms::set_after_failure);
         }
+        self.check_terms()?;
         let task = self.task_name();
         let named = |error| in_start_of(task.as_deref(), error);
         let Self { mut to, method, arguments, encoding, on_error, scope, mut terms, lacks_id, max_payload } =
@@ -477,7 +491,7 @@ impl Body {
 
     /// Returns false for what the function `quark.enqueue` of PostgreSQL can send.
     pub(crate) fn is_start(&self) -> bool {
-        self.is_tracked || self.terms.is_some()
+        self.is_tracked || self.terms.as_ref().is_some_and(|terms| !terms.is_only_after_failure())
     }
 
     /// Returns true if the caller has chosen the id of its task, so that other jobs may have that too. If its stored terms lack
@@ -552,14 +566,19 @@ impl Body {
         self.terms.as_ref().map_or("", |terms| terms.queue())
     }
 
-    /// Returns an empty string for a job without one.
+    /// Returns an empty string for a job without one, and for that of an actor.
     pub(crate) fn fairness_key(&self) -> &str {
-        self.terms.as_ref().map_or("", |terms| terms.fairness_key())
+        self.terms.as_ref().filter(|terms| terms.is_task).map_or("", |terms| terms.fairness_key())
     }
 
     pub(crate) fn context(&self) -> &BTreeMap<String, String> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         self.terms.as_ref().map_or(&NONE, |terms| &terms.context)
+    }
+
+    /// Returns true if it is a failure handler, or descends from one.
+    pub(crate) fn is_after_failure(&self) -> bool {
+        self.context().contains_key(AFTER_FAILURE)
     }
 
     pub(crate) fn if_exists(&self) -> IfExists {
@@ -598,11 +617,19 @@ pub(crate) struct StoredDueCall {
     due_ms: i64,
     #[prost(uint64, tag = "3")]
     missed: u64,
+    /// The last job of its reminder had not ended, and could not take its times.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_follower: bool,
 }
 
 impl From<&DueCall> for StoredDueCall {
     fn from(call: &DueCall) -> Self {
-        Self { reminder: call.reminder.to_string(), due_ms: to_millis(call.due), missed: call.missed }
+        Self {
+            reminder: call.reminder.to_string(),
+            due_ms: to_millis(call.due),
+            missed: call.missed,
+            is_follower: false,
+        }
     }
 }
 

@@ -138,6 +138,13 @@ pub struct DueCall {
     pub missed: u64,
 }
 
+impl DueCall {
+    /// Returns it with the times of a later call among the missed ones.
+    pub(crate) fn followed_by(self, later: &Self) -> Self {
+        Self { missed: self.missed.saturating_add(later.missed).saturating_add(1), ..self }
+    }
+}
+
 /// A reminder change that an actor requested, to be stored with its turn.
 #[derive(Clone)]
 pub(crate) enum ReminderOp {
@@ -169,6 +176,20 @@ impl NewReminder {
             First::Cron(cron) => cron.next(now).unwrap_or(now + MAX_DELAY),
         }
     }
+}
+
+/// Returns the first passed time of a stored reminder that another cron expression has too.
+fn first_common_time(old: &Reminder, new: &Cron, now: SystemTime) -> Option<SystemTime> {
+    let from = |cron: &Cron, time: SystemTime| cron.next(time.checked_sub(Duration::from_millis(1))?);
+    let (old_cron, mut time) = (Cron::split(&old.method).ok()?.0?, old.due);
+    for _ in 0..MAX_MISSED {
+        let of_new = from(new, time).filter(|time| *time <= now)?;
+        time = from(&old_cron, of_new)?;
+        if time == of_new {
+            return Some(time);
+        }
+    }
+    None
 }
 
 /// A reminder that a turn on another silo has set.
@@ -272,10 +293,13 @@ impl ReminderOp {
             Self::Set(new) => new,
         };
         // The same cron text keeps a time that is due. Otherwise an actor that sets it as it starts would put off each of its calls.
-        let waiting =
-            stored.filter(|old| old.method == new.method && old.due <= now && old.problem.is_empty());
-        let (due, crashes) =
-            waiting.map_or_else(|| (whole_millis(new.due(now, asked)), 0), |old| (old.due, old.crashes));
+        let waiting = stored.filter(|old| old.due <= now && old.problem.is_empty());
+        let kept = waiting.and_then(|old| match &new.first {
+            First::Cron(_) if old.method == new.method => Some((old.due, old.crashes)),
+            First::Cron(cron) => Some((first_common_time(&old, cron, now)?, 0)),
+            First::After(_) | First::At(_) => None,
+        });
+        let (due, crashes) = kept.unwrap_or_else(|| (whole_millis(new.due(now, asked)), 0));
         let NewReminder { name, method, arguments, every, .. } = new;
         let (encoding, problem) = (encoding.clone(), Text::default());
         ReminderChange::Set(Reminder { name, due, every, method, encoding, arguments, crashes, problem })

@@ -21,10 +21,15 @@ pub(crate) fn is_refused_wait(error: &Error) -> bool {
 const LONGEST: Duration = MAX_TIMEOUT.saturating_mul(100);
 /// The share by which a pause may be shorter, so that work which has failed together is not repeated together.
 const JITTER: f64 = 0.2;
+/// The first and the longest pause if no policy names them.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 type Never = Arc<dyn Fn(&Error) -> bool + Send + Sync>;
 
 /// The policy by which the messages, jobs and reminders of an actor type are repeated after a failure.
+///
+/// A policy inherits what it leaves out. That of a step inherits from its task or type, and that of a child from the child's own. A task
+/// inherits five attempts with pauses from 10 s to 10 min, and an actor type any number of attempts with pauses from 1 s to 1 min.
 ///
 /// ```
 /// use std::time::Duration;
@@ -39,50 +44,73 @@ type Never = Arc<dyn Fn(&Error) -> bool + Send + Sync>;
 ///     async fn send(&self, _: &mut Turn<()>) {}
 /// }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, Default)]
 #[must_use]
 pub struct Retry {
     attempts: Option<u32>,
     give_up_after: Option<Duration>,
-    first_pause: Duration,
-    longest_pause: Duration,
+    first_pause: Option<Duration>,
+    longest_pause: Option<Duration>,
     never: Option<Never>,
     /// See [`never_named`](Self::never_named).
     never_names: Vec<String>,
 }
 
 impl Retry {
-    /// Returns the default: any number of attempts for the type's `give_up_after`, with pauses from 1 s to 1 min.
+    /// Returns a policy that inherits everything.
     pub fn new() -> Self {
-        let (first_pause, longest_pause) = (Duration::from_secs(1), Duration::from_secs(60));
-        Self {
-            attempts: None,
-            give_up_after: None,
-            first_pause,
-            longest_pause,
-            never: None,
-            never_names: Vec::new(),
-        }
+        Self::default()
     }
 
-    /// Gives up when the method has failed this often, so 1 means no repetition.
+    /// Gives up when the method has failed this often, so 1 means no repetition. `u32::MAX` sets no limit.
     pub fn attempts(self, attempts: u32) -> Self {
         Self { attempts: Some(attempts), ..self }
     }
 
-    /// Gives up at a failure that comes this long after the first one.
+    /// Gives up at a failure that comes this long after the first one. `Duration::MAX` sets no limit.
+    ///
+    /// Without [`attempts`](Self::attempts), the policy then inherits no limit of attempts.
     pub fn give_up_after(self, time: Duration) -> Self {
         Self { give_up_after: Some(time.min(LONGEST)), ..self }
     }
 
     /// Sets the first pause, and the longest. Each is twice the one before.
     pub fn pauses(self, first: Duration, longest: Duration) -> Self {
-        Self { first_pause: first.min(LONGEST), longest_pause: longest.min(LONGEST), ..self }
+        self.some_pauses(Some(first), Some(longest))
     }
 
-    /// Gives up at once if this is true for the error of a method.
+    /// The same for a host that may leave out either. Not a stable interface.
+    #[doc(hidden)]
+    pub fn some_pauses(self, first: Option<Duration>, longest: Option<Duration>) -> Self {
+        let [first_pause, longest_pause] = [first, longest].map(|pause| pause.map(|it| it.min(LONGEST)));
+        Self { first_pause, longest_pause, ..self }
+    }
+
+    /// Gives up at once if this is true for the error of a method, or if an inherited `never` is.
     pub fn never(self, is_final: impl Fn(&Error) -> bool + Send + Sync + 'static) -> Self {
         Self { never: Some(Arc::new(is_final)), ..self }
+    }
+
+    /// Fills in what this policy leaves out from another one. Not a stable interface.
+    #[doc(hidden)]
+    pub fn inheriting(self, base: &Self) -> Self {
+        let never = match (self.never, base.never.clone()) {
+            (Some(own), Some(other)) => {
+                Some(Arc::new(move |error: &Error| says(&own, error) || says(&other, error)) as Never)
+            }
+            (own, other) => own.or(other),
+        };
+        Self {
+            // A time limit would mean nothing if five inherited attempts ended long before it.
+            attempts: self.attempts.or(self.give_up_after.map(|_| u32::MAX)).or(base.attempts),
+            give_up_after: self.give_up_after.or(base.give_up_after),
+            first_pause: self.first_pause.or(base.first_pause),
+            longest_pause: self
+                .longest_pause
+                .or(base.longest_pause.map(|longest| longest.max(self.first_pause.unwrap_or_default()))),
+            never,
+            never_names: self.never_names,
+        }
     }
 
     /// Names the kinds of errors after which a host gives up at once. Unlike a function, a child can be given these. Not a stable interface.
@@ -97,8 +125,8 @@ impl Retry {
         self.never.is_none().then(|| StoredRetry {
             attempts: self.attempts,
             give_up_after_ms: self.give_up_after.map(millis),
-            first_pause_ms: millis(self.first_pause),
-            longest_pause_ms: millis(self.longest_pause),
+            first_pause_ms: self.first_pause.map_or(0, millis),
+            longest_pause_ms: self.longest_pause.map_or(0, millis),
             never: self.never_names.clone(),
         })
     }
@@ -111,8 +139,11 @@ impl Retry {
         if self.attempts == Some(0) {
             return Err(Error::invalid("attempts", 0, "must be 1 or more, because it includes the first"));
         }
-        if self.first_pause.is_zero() || self.first_pause > self.longest_pause {
-            let pauses = (self.first_pause.as_secs_f64(), self.longest_pause.as_secs_f64());
+        if let Some(first) = self.first_pause
+            && let longest = self.longest_pause.unwrap_or(first)
+            && (first.is_zero() || first > longest)
+        {
+            let pauses = (first.as_secs_f64(), longest.as_secs_f64());
             return Err(Error::invalid(
                 "pauses",
                 pauses,
@@ -123,11 +154,14 @@ impl Retry {
     }
 
     pub(crate) fn is_used_up_by(&self, failures: u32) -> bool {
-        self.attempts.is_some_and(|attempts| failures >= attempts)
+        self.max_attempts().is_some_and(|attempts| failures >= attempts)
     }
 
-    pub(crate) fn max_attempts(&self) -> Option<u32> {
-        self.attempts
+    /// Returns the limit of attempts, if it has one. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn max_attempts(&self) -> Option<u32> {
+        self.attempts.filter(|attempts| *attempts < u32::MAX)
     }
 
     pub(crate) fn time_limit(&self) -> Option<Duration> {
@@ -136,7 +170,9 @@ impl Retry {
 
     /// Returns the last error of work that is given up at a time limit. It says so if the policy names attempts, but not that limit.
     pub(crate) fn cut_short(&self, error: Error, limit: Duration, failures: u32) -> Error {
-        let Some(attempts) = self.attempts.filter(|_| self.give_up_after.is_none()) else { return error };
+        let Some(attempts) = self.max_attempts().filter(|_| self.give_up_after.is_none()) else {
+            return error;
+        };
         let message = format!(
             "{} (given up after {failures} of {attempts} attempts, because give_up_after={} s has passed; set a longer one in the retry policy)",
             error.message(),
@@ -148,27 +184,24 @@ impl Retry {
 
     /// Returns the pause that follows this many earlier ones. `chance`, from 0 to 1, shortens it.
     pub(crate) fn pause(&self, earlier: u32, chance: f64) -> Duration {
-        let doubled = self.first_pause.saturating_mul(1 << earlier.min(31));
-        let pause = doubled.min(self.longest_pause).mul_f64(1.0 - JITTER * chance);
+        let first = self.first_pause.unwrap_or(PAUSES.0);
+        let longest = self.longest_pause.unwrap_or(PAUSES.1.max(first));
+        let pause = first.saturating_mul(1 << earlier.min(31)).min(longest).mul_f64(1.0 - JITTER * chance);
         Duration::new(pause.as_secs(), pause.subsec_millis() * 1_000_000)
     }
 
-    /// Marks the error of a method if it is [never](Self::never) repeated. A function that panics marks nothing.
+    /// Marks the error of a method if it is [never](Self::never) repeated.
     pub(crate) fn judge(&self, error: Error) -> Error {
-        let is_final = |never: &Never| {
-            std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| never(&error))).unwrap_or(false)
-        };
-        if error.retry_advice().is_none() && self.never.as_ref().is_some_and(is_final) {
+        if error.retry_advice().is_none() && self.never.as_ref().is_some_and(|never| says(never, &error)) {
             return error.with_retry_advice(RetryAdvice::Never);
         }
         error
     }
 }
 
-impl Default for Retry {
-    fn default() -> Self {
-        Self::new()
-    }
+/// A function that panics says no.
+fn says(never: &Never, error: &Error) -> bool {
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| never(error))).unwrap_or(false)
 }
 
 impl fmt::Debug for Retry {
@@ -181,7 +214,7 @@ impl fmt::Debug for Retry {
     }
 }
 
-/// A [`Retry`] within a stored job.
+/// A [`Retry`] within a stored job. A pause of 0 is left out.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct StoredRetry {
     #[prost(uint32, optional, tag = "1")]
@@ -198,9 +231,10 @@ pub(crate) struct StoredRetry {
 
 impl From<&StoredRetry> for Retry {
     fn from(stored: &StoredRetry) -> Self {
-        let [first, longest] = [stored.first_pause_ms, stored.longest_pause_ms].map(Duration::from_millis);
+        let [first, longest] = [stored.first_pause_ms, stored.longest_pause_ms]
+            .map(|millis| (millis > 0).then(|| Duration::from_millis(millis)));
         let give_up_after = stored.give_up_after_ms.map(|millis| Duration::from_millis(millis).min(LONGEST));
-        Self { attempts: stored.attempts, give_up_after, ..Self::new().pauses(first, longest) }
+        Self { attempts: stored.attempts, give_up_after, ..Self::new().some_pauses(first, longest) }
     }
 }
 
@@ -235,5 +269,42 @@ impl From<RetryLater> for Error {
     fn from(RetryLater(pause): RetryLater) -> Self {
         let message = format!("RetryLater: after={}", pause.as_secs_f64());
         Self::new(ErrorKind::HandlerFailed, message).with_retry_advice(RetryAdvice::After(pause))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn of_task() -> Retry {
+        Retry::new().attempts(5).pauses(10 * SECOND, 600 * SECOND)
+    }
+
+    #[test]
+    fn a_policy_inherits_what_it_leaves_out_also_when_it_was_stored() {
+        for pass in [|own| own, |own: Retry| Retry::from(&own.stored().unwrap())] {
+            let numbers = |own| {
+                let policy = pass(own).inheriting(&of_task());
+                (policy.max_attempts(), policy.pause(0, 0.0).as_secs(), policy.pause(30, 0.0).as_secs())
+            };
+            assert_eq!(numbers(Retry::new()), (Some(5), 10, 600));
+            assert_eq!(numbers(Retry::new().attempts(3)), (Some(3), 10, 600));
+            assert_eq!(numbers(Retry::new().attempts(u32::MAX)), (None, 10, 600));
+            assert_eq!(numbers(Retry::new().pauses(SECOND, 2 * SECOND)), (Some(5), 1, 2));
+            assert_eq!(numbers(Retry::new().some_pauses(Some(900 * SECOND), None)), (Some(5), 900, 900));
+            assert_eq!(numbers(Retry::new().some_pauses(None, Some(SECOND))), (Some(5), 1, 1));
+            assert_eq!(numbers(Retry::new().give_up_after(SECOND)), (None, 10, 600));
+            assert_eq!(numbers(Retry::new().give_up_after(SECOND).attempts(2)), (Some(2), 10, 600));
+        }
+    }
+
+    #[test]
+    fn never_adds_to_the_inherited_one() {
+        let base = of_task().never(|error| error.message() == "charged");
+        let policy = Retry::new().never(|error| error.message() == "invalid").inheriting(&base);
+        let is_final = |text: &str| policy.judge(text.into()).retry_advice() == Some(RetryAdvice::Never);
+        assert_eq!(["charged", "invalid", "busy"].map(is_final), [true, true, false]);
     }
 }

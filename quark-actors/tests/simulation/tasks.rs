@@ -293,7 +293,7 @@ impl Book {
 }
 
 fn policy() -> Retry {
-    Retry::new().pauses(millis(200), millis(500))
+    Retry::new().attempts(u32::MAX).pauses(millis(200), millis(500))
 }
 
 struct Errand(Arc<Book>, SiloId);

@@ -94,6 +94,12 @@ pub fn withdraw(request: &mut crate::Request) {
     request.withdraw();
 }
 
+/// Says of a [`local_request`] that it [descends from a failure handler](super::RequestScope::is_after_failure).
+#[doc(hidden)]
+pub fn mark_after_failure(envelope: &mut crate::Envelope) {
+    crate::requests::inherited_context::mark_after_failure(envelope);
+}
+
 /// Logs and counts a failure that has no request, such as a timer's, like that of a one-way request.
 pub fn report_unawaited(
     caller: &crate::Caller,

@@ -99,6 +99,13 @@ impl RequestScope {
         self.0.holds_slot()
     }
 
+    /// Returns true in the context of a failure handler, and of all that descends from one. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_after_failure(&self) -> bool {
+        self.0.is_after_failure()
+    }
+
     /// Returns the error of all further calls, once the method of this context was cancelled.
     #[must_use]
     pub fn cancellation(&self) -> Option<crate::Error> {

@@ -57,7 +57,7 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
             let times = if times == 1 { "1 time".to_owned() } else { format!("{times} times") };
             (
                 format!(
-                    "the cron of {actor_type}.{method} has skipped {times}, because the job {job} has not ended"
+                    "the cron of {actor_type}.{method} is {times} behind, because the job {job} has not ended"
                 ),
                 None,
             )
@@ -94,6 +94,11 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
             (format!("{step}the job {job} has run for {}{usual}{others}", time(seconds)), None)
         }
         // The backlog of their type names them.
+        JobCause::Schedules => {
+            let (schedules, are) = if count == 1 { ("schedule", "is") } else { ("schedules", "are") };
+            let text = format!("{count} {schedules} of {actor_type} {are} due, but no worker has this task");
+            return Some(ClusterProblem::new(kind, text));
+        }
         JobCause::NoWorker | JobCause::Unknown => return None,
     };
     let actor = (!job.is_empty()).then(|| format!("{actor_type}/{actor_id}"));

@@ -38,7 +38,7 @@ pub enum JobCause {
     Paused,
     /// An operator has paused their type.
     PausedType,
-    /// The cron of this method has left out so many times, because the job has not ended.
+    /// So many times of the cron of this method wait, because the job has not ended.
     Skipped { method: String, times: u64 },
     /// They wait for a place of `max_jobs`. Unless no place has become free for a while, their number grows.
     Places {
@@ -50,6 +50,8 @@ pub enum JobCause {
     },
     /// No silo runs their type.
     NoWorker,
+    /// Not jobs, but due schedules of a task that no worker has.
+    Schedules,
     /// Workers have their task, but none of these takes this queue.
     Queue { name: String },
     /// They were running in crashes, and so run one at a time.
@@ -76,6 +78,7 @@ impl JobCause {
             Self::Skipped { .. } => "skipped",
             Self::Places { .. } => "places",
             Self::NoWorker | Self::Queue { .. } => "noworker",
+            Self::Schedules => "schedules",
             Self::Suspects => "suspects",
             Self::Limit { .. } => "limit",
             Self::Slow { .. } => "slow",

@@ -13,6 +13,8 @@ use crate::types::error::Error;
 const MAX_TURNS: usize = 32;
 /// The line of a chain which says that a task waits for the reply, and keeps its slot meanwhile.
 pub(crate) const TASK: &str = "task";
+/// The line of a chain which says that the request descends from a failure handler. Unlike the others, one-way requests have it too.
+pub(crate) const AFTER_FAILURE: &str = "after failure";
 
 /// A turn of an actor: one request that it handles while others wait.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::requests::call_chain::{MethodRun, TASK, Turn};
+use crate::requests::call_chain::{AFTER_FAILURE, MethodRun, TASK, Turn};
 use crate::requests::recorder::{Asked, Asker, Recall, Recorder};
 use crate::requests::request::Request;
 use crate::types::call_key::CallKey;
@@ -37,6 +37,7 @@ struct Lineage {
     /// True if `turn` is not the request's own, and so does not end with `method_run`.
     is_separate_turn: bool,
     asker: Asker,
+    is_after_failure: bool,
 }
 
 tokio::task_local! {
@@ -63,6 +64,7 @@ impl RequestContext {
                 method_run: request.method_run().cloned(),
                 is_separate_turn: false,
                 asker: Asker::default(),
+                is_after_failure: is_after_failure(envelope),
             })
         });
         Self {
@@ -153,6 +155,10 @@ impl RequestContext {
             })
     }
 
+    pub(crate) fn is_after_failure(&self) -> bool {
+        self.lineage.as_ref().is_some_and(|lineage| lineage.is_after_failure)
+    }
+
     pub(crate) fn cancellation(&self) -> Option<Error> {
         self.lineage.as_ref()?.method_run.as_ref()?.cancellation()
     }
@@ -206,6 +212,9 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
                     turn.append_to(&mut envelope.chain);
                 }
             }
+            if lineage.is_after_failure {
+                mark_after_failure(envelope);
+            }
             Ok(current.deadline)
         })
         .unwrap_or(Ok(None))
@@ -223,6 +232,16 @@ pub(crate) fn recall(kind: &'static str, call: &Envelope) -> Recall {
     // Not within the borrow of the context, because a hold wakes the host.
     let context = is_recorded().then(current).flatten();
     context.and_then(|context| Some(context.recall(&Asked::of(kind, call)?))).unwrap_or_default()
+}
+
+fn is_after_failure(envelope: &Envelope) -> bool {
+    envelope.chain.lines().any(|line| line == AFTER_FAILURE)
+}
+
+pub(crate) fn mark_after_failure(envelope: &mut Envelope) {
+    if !is_after_failure(envelope) {
+        let _ = writeln!(envelope.chain, "{AFTER_FAILURE}");
+    }
 }
 
 /// Tells the running method, if there is one, that it has given a key to the store.

@@ -228,8 +228,8 @@ pub unsafe extern "C" fn quark_step_set_signal(
     unsafe { set(step, change) }
 }
 
-/// Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
-/// describes the arguments.
+/// Sets the policy of this step, or of its child. `quark_config_set_actor_retry_policy` describes the arguments. Each 0 is
+/// inherited from the policy of the task or the actor's type, which for a child is its own.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
 #[unsafe(no_mangle)]
@@ -463,18 +463,18 @@ pub unsafe extern "C" fn quark_step_free(step: *mut quark_step_t) {
     boundary::value_or((), || drop(unsafe { pointer::take(step) }));
 }
 
-/// Converts and checks a policy, in which each 0 stands for the default.
+/// Converts and checks a policy, which inherits each value that is 0.
 pub(crate) fn retry_policy(
     attempts: u32,
     give_up_after_ms: u64,
     first_pause_ms: u64,
     longest_pause_ms: u64,
 ) -> Result<Retry> {
-    let or = |ms, default| Duration::from_millis(if ms == 0 { default } else { ms });
+    let given = |ms| (ms > 0).then(|| Duration::from_millis(ms));
     let named = |error: Error| {
         Error::new(error.kind(), format!("first_pause_ms={first_pause_ms}: {}", error.message()))
     };
-    let mut policy = Retry::new().pauses(or(first_pause_ms, 1000), or(longest_pause_ms, 60_000));
+    let mut policy = Retry::new().some_pauses(given(first_pause_ms), given(longest_pause_ms));
     if attempts > 0 {
         policy = policy.attempts(attempts);
     }

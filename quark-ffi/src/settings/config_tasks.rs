@@ -127,8 +127,9 @@ pub unsafe extern "C" fn quark_config_set_task_queue(
     unsafe { set(config, "task_queue", name, |task| task.set_queue(pointer::text(queue, "queue")?)) }
 }
 
-/// Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
-/// those of `quark_config_set_actor_retry_policy`.
+/// Sets the policy of a task. The numbers are those of `quark_config_set_actor_retry_policy`, but each 0 stands for the
+/// default of tasks: five attempts, with pauses from 10 s to 10 min. `give_up_after_ms` without `attempts` lifts the limit
+/// of attempts, and so does `UINT32_MAX`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_task_retry_policy(
     config: *mut quark_config_t,

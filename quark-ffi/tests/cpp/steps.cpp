@@ -85,11 +85,12 @@ public:
         CHECK(fails(steps::try_turn_step(job, "nan in a turn", [](Order &) { return NAN; }), QUARK_HANDLER_FAILED, "cannot be stored"));
         CHECK(fails(steps::try_until(job, "nan at last", [](const Facts &) { return std::optional(NAN); }), QUARK_HANDLER_FAILED, "cannot be stored"));
         steps::turn_step(job, "turn", [&](Order &) { CHECK(fails(steps::try_sleep(job, "inner", 0s), QUARK_INVALID_ARGUMENT, "within a turn")); });
-        // The type never repeats a `logic_error`. The policy of a step replaces that.
+        // The type never repeats a `logic_error`. The policy of a step adds to that.
         const auto fatal = [] { throw std::logic_error("fatal"); };
         CHECK(fails(steps::try_step(job, "of the type", fatal), QUARK_HANDLER_FAILED, "fatal"));
         const quark::Retry own = quark::Retry().pauses(1ms, 1ms).never<std::range_error>();
-        const auto second = [&](Order &order) { quark::Operation(order).attempt() == 1 ? fatal() : throw std::range_error("second"); };
+        CHECK(fails(steps::try_step(job, Step("of both").retry(own), fatal), QUARK_HANDLER_FAILED, "fatal"));
+        const auto second = [&](Order &order) { quark::Operation(order).attempt() == 1 ? throw std::runtime_error("first") : throw std::range_error("second"); };
         CHECK(fails(steps::try_turn_step(job, Step("its own").retry(own), second), QUARK_HANDLER_FAILED, "second"));
         const auto slow = [&] { wait_until([&] { return job.is_cancelled(); }); };
         CHECK(fails(steps::try_step(job, Step("slow").timeout(5ms).retry(own.attempts(1)), slow), QUARK_HANDLER_FAILED, "TimeoutError"));

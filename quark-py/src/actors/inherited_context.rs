@@ -102,3 +102,10 @@ pub(crate) fn note_stored_key(current: Option<CallOrigin<'_>>) {
 pub(crate) fn holds_slot(current: CallOrigin<'_>) -> bool {
     inherited(Some(&current)).is_some_and(|scope| scope.holds_slot())
 }
+
+/// Returns true if the running code descends from a failure handler.
+#[pyfunction]
+#[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+pub(crate) fn is_after_failure(current: CallOrigin<'_>) -> bool {
+    inherited(Some(&current)).is_some_and(|scope| scope.is_after_failure())
+}

@@ -37,13 +37,6 @@ pub(crate) fn check_task_name(name: &Bound<'_, PyAny>) -> PyResult<()> {
     TaskSettings::check_name("name", &args::text("name", name)?).or_raise(name.py())
 }
 
-/// Returns the attempts of a task without a policy of its own, and its first and longest pause in seconds.
-#[pyfunction]
-pub(crate) fn task_retries() -> (u32, u64, u64) {
-    let (attempts, first, longest) = TaskSettings::RETRIES;
-    (attempts, first.as_secs(), longest.as_secs())
-}
-
 /// Creates a letter whose author runs in `context`.
 pub(crate) fn letter(
     LetterFields(message, terms, max_payload): LetterFields<'_>,

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use pyo3::prelude::*;
+use pyo3::types::PyDict;
+use quark_actors::host::TaskSettings;
 use quark_actors::messages::{Retry, RetryLater};
 use quark_core::Error;
 use quark_core::host::RetryAdvice;
@@ -10,17 +12,30 @@ use quark_core::host::RetryAdvice;
 use crate::base::args;
 use crate::base::errors::OrRaise as _;
 
-/// Converts a `quark.Retry`. Its `never` stays in Python, which has the exceptions.
+/// Converts a `quark.Retry`, with the policies from which it inherits. Its `never` stays in Python, which has the exceptions.
 pub(crate) fn convert(given: &Bound<'_, PyAny>) -> PyResult<Retry> {
-    let (attempts, limit) = (given.getattr("attempts")?, given.getattr("give_up_after")?);
-    let (first, longest) = given.getattr("pauses")?.extract()?;
-    let mut policy = Retry::new().pauses(pause(&first)?, pause(&longest)?);
-    if !attempts.is_none() {
-        policy = policy.attempts(args::number("attempts", &attempts)?);
+    let layers: Vec<Option<Bound<'_, PyDict>>> = given.call_method0("_numbers")?.extract()?;
+    layers.iter().try_rfold(Retry::new(), |base, layer| {
+        let own = layer.as_ref().map_or_else(|| Ok(TaskSettings::default_retry_policy()), of_numbers)?;
+        Ok(own.inheriting(&base))
+    })
+}
+
+/// Converts the numbers that one policy names.
+fn of_numbers(given: &Bound<'_, PyDict>) -> PyResult<Retry> {
+    let mut policy = Retry::new();
+    if let Some(pauses) = given.get_item("pauses")? {
+        let (first, longest) = pauses.extract()?;
+        policy = policy.pauses(pause(&first)?, pause(&longest)?);
     }
-    if args::timeout("give_up_after", &limit)?.is_some() {
+    if let Some(attempts) = given.get_item("attempts")? {
+        policy =
+            policy.attempts(if attempts.is_none() { u32::MAX } else { args::number("attempts", &attempts)? });
+    }
+    if let Some(limit) = given.get_item("give_up_after")? {
         // A timeout would be capped.
-        policy = policy.give_up_after(args::time_span("give_up_after", &limit)?);
+        let time = args::timeout("give_up_after", &limit)?.map(|_| args::time_span("give_up_after", &limit));
+        policy = policy.give_up_after(time.transpose()?.unwrap_or(Duration::MAX));
     }
     policy.check().or_raise(given.py())?;
     Ok(policy)
@@ -47,10 +62,10 @@ fn pause(given: &Bound<'_, PyAny>) -> PyResult<Duration> {
     args::time_span("pauses", given)
 }
 
-/// Raises an error for a `quark.Retry` whose numbers are invalid.
+/// Raises an error for a `quark.Retry` whose numbers are invalid. Returns its limit of attempts.
 #[pyfunction]
-pub(crate) fn check_retry_policy(policy: &Bound<'_, PyAny>) -> PyResult<()> {
-    convert(policy).map(drop)
+pub(crate) fn check_retry_policy(policy: &Bound<'_, PyAny>) -> PyResult<Option<u32>> {
+    Ok(convert(policy)?.max_attempts())
 }
 
 /// Returns the `after` of a `quark.RetryLater` in seconds.

@@ -74,21 +74,21 @@ fn strings(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<(String, String
     dict.iter().map(entry).collect()
 }
 
-/// Raises an error for terms that no start would take. It names `task` unless that is empty, and with `warns`, it may return a warning.
+/// Raises an error for terms that no start would take. It names `task` unless that is empty, and with `is_start`, it also refuses what could not run if it is started now.
 #[pyfunction]
-#[pyo3(signature = (terms, task, *, has_id, warns))]
+#[pyo3(signature = (terms, task, *, has_id, is_start))]
 #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
 pub(crate) fn check_terms(
     py: Python<'_>,
     terms: Terms<'_>,
     task: &str,
     has_id: bool,
-    warns: bool,
-) -> PyResult<Option<String>> {
+    is_start: bool,
+) -> PyResult<()> {
     let letter = Letter::encoded_task(task, "").options(&terms.options_of(task)?);
     let letter = if has_id { letter.id("") } else { letter };
     letter.check_terms().or_raise(py)?;
-    Ok(warns.then(|| letter.take_warning()).flatten())
+    if is_start { letter.check_moment().or_raise(py) } else { Ok(()) }
 }
 
 /// Returns the options of terms as the functions of PostgreSQL take them.

@@ -28,7 +28,7 @@ pub struct Schedule {
     every: String,
     last: Option<f64>,
     next: f64,
-    /// Its last job, while that has not ended, and the times that it has skipped for that.
+    /// Its last job, while that has not ended, and the later times that wait for that.
     open_job: Option<String>,
     skipped: u64,
     error: Option<String>,
@@ -65,8 +65,7 @@ pub(super) async fn all(
 
 async fn described(link: &StoreLink, actor: &ActorKey, reminder: &Reminder) -> Result<Schedule> {
     let (cron, every) = (Cron::describe(&reminder.method), reminder.every.unwrap_or_default());
-    let method = Cron::split(&reminder.method).map_or("", |(_, method)| method);
-    let open = cron_jobs::open_job(link, actor, method, &reminder.name).await?;
+    let open = cron_jobs::open_job(link, actor, &reminder.name).await?;
     Ok(Schedule {
         actor_type: actor.actor_type.to_string(),
         actor_id: actor.actor_id.to_string(),
@@ -91,8 +90,7 @@ pub(super) async fn run_now(store: &dyn Store, link: &StoreLink, actor: &ActorKe
             let problem = format!("{}/{} has no such schedule", actor.actor_type, actor.actor_id);
             return Err(Error::invalid("name", name, &problem));
         };
-        let method = Cron::split(&reminder.method).map_or("", |(_, method)| method);
-        if let Some((job, _)) = cron_jobs::open_job(link, actor, method, &reminder.name).await? {
+        if let Some((job, _)) = cron_jobs::open_job(link, actor, &reminder.name).await? {
             return Err(Error::invalid("name", name, &format!("its last job {job} has not ended")));
         }
         let is_unchanged = Condition::ReminderDue { name: reminder.name.clone(), due: reminder.due };

@@ -117,7 +117,7 @@ impl<'a, T> Step<'a, T> {
         }
     }
 
-    /// Replaces the policy of the actor's type.
+    /// Sets the policy of the step. It inherits what it leaves out from that of the task or the actor's type.
     pub fn retry(mut self, policy: Retry) -> Self {
         self.plan.retry = Some(policy);
         self

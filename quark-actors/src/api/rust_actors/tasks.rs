@@ -39,7 +39,7 @@ impl Task {
         self.with(|settings| settings.set_queue(queue))
     }
 
-    /// Replaces the default of five attempts, with pauses that double from 10 s.
+    /// Sets the policy. It inherits what it leaves out from the default: five attempts, with pauses that double from 10 s.
     pub fn retry_policy(self, policy: Retry) -> Self {
         self.with(|settings| settings.set_retry_policy(policy))
     }

@@ -4,7 +4,7 @@ mod problems;
 mod ready_tasks;
 pub(crate) mod waiting;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -187,13 +187,17 @@ fn trouble(job: &JobId, count: u64, cause: JobCause) -> JobTrouble {
     JobTrouble { actor_type, count, job: job.to_string(), actor_id, cause }
 }
 
-/// Names the jobs of a type for which its declared crons leave out times.
+/// Names the jobs of a type for which later times of its declared crons wait.
 async fn skipping_crons(link: &StoreLink, actor_type: &str) -> Result<Vec<JobTrouble>> {
-    let query = JobQuery::OfActor(ActorKey::new(actor_type, declared_crons::ACTOR_ID), Stage::Ordered);
+    let actor = ActorKey::new(actor_type, declared_crons::ACTOR_ID);
+    let rows = link.find_jobs(JobQuery::OfActor(actor.clone(), Stage::Ordered), None, MAX_CRONS).await?;
     let mut troubles = Vec::new();
-    for row in link.find_jobs(query, None, MAX_CRONS).await? {
-        let (method, times) = (row.start.method.to_string(), cron_jobs::skipped_times(link, &row.id).await?);
-        troubles.extend((times > 0).then(|| trouble(&row.id, 1, JobCause::Skipped { method, times })));
+    for method in rows.iter().map(|row| row.start.method.to_string()).collect::<BTreeSet<_>>() {
+        if let Some((job, times @ 1..)) =
+            cron_jobs::open_job(link, &actor, &declared_crons::name_of(&method)).await?
+        {
+            troubles.push(trouble(&job, 1, JobCause::Skipped { method, times }));
+        }
     }
     Ok(troubles)
 }

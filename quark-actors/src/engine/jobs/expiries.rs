@@ -53,12 +53,7 @@ impl ExpiredEnd {
 
 /// Logs the end of a task that has expired.
 pub(crate) fn report(record: &JobRecord) {
-    if record.is_problem {
-        tracing::error!(target: quark_core::HANDLER, id = record.id,
-            "a task has expired before the end of its delay; `expires` counts from the start, so give it as a time");
-    } else {
-        tracing::info!(target: quark_core::HANDLER, id = record.id, "a task has expired before it began");
-    }
+    tracing::info!(target: quark_core::HANDLER, id = record.id, "a task has expired before it began");
     record.warn_of_unread_signals();
 }
 

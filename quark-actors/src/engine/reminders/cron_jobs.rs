@@ -1,42 +1,34 @@
-//! Starts the job of a due reminder, in the commit that gives the reminder its next time.
-//!
-//! 1. A reminder that repeats starts no job while its last one has neither ended nor expired. It notes the skipped time in a key of that job.
-//! 2. If that job fails, the commit of its end starts one job for all times that it has made the reminder skip.
-//! 3. The first commit requires that the job is still there, and the second that the key is still as free as it was. So a time that
-//!    is skipped in the instant of the failure is not lost.
+//! Gives the passed times of a reminder to a job, in the commit that gives the reminder its next time. `rules/jobs/scheduled.rs` says which
+//! job that is.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use bytes::Bytes;
-use prost::Message as _;
-use quark_core::{Result, Text};
+use quark_core::Result;
 
 use super::{declared_crons, task_schedules};
 use crate::base::cron::Cron;
-use crate::engine::jobs::{endings, order, reads};
+use crate::engine::jobs::{endings, reads};
 use crate::persist::rows::Rows;
 use crate::persist::turn_changes::TurnChanges;
 use crate::persist::type_context::{TypeContext, silo_ended};
 use crate::persist::{Pages, StoreLink};
+use crate::rules::jobs::StoredJob;
 use crate::rules::runs::{Operation, QueuedMessage, StoredWork};
-use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobId;
-use crate::storage::queues::{MessageId, Queue, StoredKey};
+use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, Reminder};
-use crate::values::letter::{Letter, StoredDueCall};
+use crate::values::letter::{Letter, OutgoingMessage, StoredDueCall};
 use crate::values::reminder::DueCall;
 
 /// The number of messages that are read at a time.
 const PAGE: usize = 500;
-/// How long a skipped time is kept after the reminder's next one, which renews it.
-const SKIP_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns true if a reminder with this method starts a job.
 pub(super) fn starts_job(context: &TypeContext, method: &str) -> bool {
     context.operations().is_job(method) || context.is_task() && method == task_schedules::METHOD
 }
 
-/// Returns the changes that start the job, or skip this time. `next` is the next time of a reminder that repeats.
+/// Returns the changes that give the times of `call` to a job. `next` is the next time of a reminder that repeats.
 pub(crate) async fn start(
     context: &TypeContext,
     actor: &ActorKey,
@@ -44,170 +36,129 @@ pub(crate) async fn start(
     call: &DueCall,
     next: Option<SystemTime>,
 ) -> Result<TurnChanges> {
-    let rows = if let Some(next) = next
-        && let Some(last) = last_job(context.link()?, actor, method, &call.reminder).await?
-        && let Some(last) = unless_expired(context.link()?, last).await?
-    {
-        skip(context, &last, call, next).await?
-    } else {
-        let mut rows = new_job(context, actor, (reminder, method), call)?;
-        rows.extend(declared_crons::note_of_run(&reminder.name, context.now(), next));
-        rows
+    let (mut new, mut changes) = (new_job(context, actor, (reminder, method))?, TurnChanges::default());
+    let mut times = StoredDueCall::from(call);
+    let last = match next {
+        Some(_) => last_job(context.link()?, actor, &call.reminder).await?,
+        None => None,
     };
-    let mut changes = TurnChanges::default();
-    changes.rows().append(rows);
-    Ok(changes)
-}
-
-/// Ends a job that has expired, because no worker may take its queue. The start that follows wakes those who are concerned.
-async fn unless_expired(link: &StoreLink, last: StoredWork) -> Result<Option<StoredWork>> {
-    let StoredWork::Job(job) = last else { return Ok(Some(last)) };
-    let job = endings::unless_expired(link, job, &|_, _| {}).await?;
-    Ok((!job.status().has_ended()).then(|| job.into()))
-}
-
-/// Stores the `ending` of a job that has failed, together with the job for the times that it has made its reminder skip. Returns what
-/// `commit` returns for them.
-pub(crate) async fn end_with_catch_up<F: Future<Output = Result<bool>>>(
-    context: &TypeContext,
-    job: &JobId,
-    mut ending: Rows,
-    commit: impl Fn(Rows) -> F,
-) -> Result<bool> {
-    let mut skipped = skipped_for(context.link()?, job).await?;
-    if skipped.is_none() {
-        let mut rows = ending.clone();
-        let is_free = Condition::KeyIsFree { name: skip_key(job.message()), now: context.now() };
-        rows.append(Rows::new(vec![is_free], Vec::new()));
-        if commit(rows).await? {
-            return Ok(true);
+    if last.is_some() {
+        let ActorKey { actor_type, actor_id } = actor;
+        tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, reminder = %call.reminder,
+            "a time of a schedule waits, because its last job has not ended");
+    }
+    match last {
+        Some(StoredWork::Job(last)) => {
+            new.body.due_call = Some(Box::new(times.clone()));
+            if let Some(rows) = last.taking_times_of(&new.body) {
+                changes.rows().append(rows);
+                return Ok(changes);
+            }
+            times.is_follower = true;
         }
-        skipped = skipped_for(context.link()?, job).await?;
+        // It has no row yet that could count further times, so the new job takes its place.
+        Some(StoredWork::Message(last)) => {
+            changes.rows().append(last.rows_at(false, vec![last.removal()]));
+            if let Some(first) = last.body().due_call.as_deref() {
+                times = StoredDueCall::from(&DueCall::from(first).followed_by(call));
+                times.is_follower = first.is_follower;
+            }
+        }
+        None => {}
     }
-    if let Some(call) = skipped {
-        // An operator may retry the job, and its next failure must not start these times again.
-        ending.push(RowChange::Key(StoredKey::removed(skip_key(job.message()))));
-        let mut start = catch_up(context, job.actor(), &call).await?;
-        order::arrange(context, job.actor(), false, &mut start).await?;
-        ending.append(start);
-    }
-    commit(ending).await
-}
-
-/// Returns the rows that start a job for skipped times, unless the reminder has ended since, or starts no job any more.
-async fn catch_up(context: &TypeContext, actor: &ActorKey, call: &DueCall) -> Result<Rows> {
-    let Some(store) = context.options().store.as_ref().and_then(|store| store.reminders()) else {
-        return Ok(Rows::default());
+    new.body.due_call = Some(Box::new(times));
+    // A store that was restored repeats a time of a cron under the same id. Other reminders may be set for one time twice.
+    let id = match Cron::split(&reminder.method) {
+        Ok((Some(_), _)) => Operation::reminder(actor, &reminder.name, call.due, 0).id.parse()?,
+        _ => MessageId::random(),
     };
-    let found = store.load_reminder(actor.clone(), call.reminder.clone()).await?;
-    if let Some(reminder) = found.filter(|reminder| reminder.every.is_some() && reminder.problem.is_empty())
-        && let Ok((_, method)) = Cron::split(&reminder.method)
-        && starts_job(context, method)
-        && !declared_crons::is_withdrawn(context, &reminder.name)
-    {
-        // The failed job must end also if its successor cannot be written; the reminder's next time reports that.
-        return Ok(new_job(context, actor, (&reminder, method), call).unwrap_or_default());
-    }
-    Ok(Rows::default())
+    changes.rows().enqueue_as(id, &new, Queue::of(actor))?;
+    changes.rows().extend(declared_crons::note_of_run(&reminder.name, context.now(), next));
+    Ok(changes)
 }
 
 fn new_job(
     context: &TypeContext,
     actor: &ActorKey,
     (reminder, method): (&Reminder, &str),
-    call: &DueCall,
-) -> Result<Rows> {
+) -> Result<OutgoingMessage> {
     let to = (actor.actor_type.clone(), actor.actor_id.clone());
     let letter = match method {
         task_schedules::METHOD => task_schedules::letter(actor, reminder)?,
         _ => Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone()),
     };
-    let mut letter = context.addressed(letter).seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
-    letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
+    context.addressed(letter).seal(Some(actor), context.caller().ok_or_else(silo_ended)?)
+}
+
+/// Returns the rows that cancel the follower of a job that is cancelled. They belong to the commit of that job's end.
+pub(crate) async fn cancellation_of_follower(link: &StoreLink, job: &StoredJob) -> Result<Rows> {
     let mut rows = Rows::default();
-    // A store that was restored repeats a time of a cron under the same id. Other reminders may be set for one time twice.
-    let id = match Cron::split(&reminder.method) {
-        Ok((Some(_), _)) => Operation::reminder(actor, &reminder.name, call.due, 0).id.parse()?,
-        _ => MessageId::random(),
-    };
-    rows.enqueue_as(id, &letter, Queue::of(actor))?;
-    Ok(rows)
-}
-
-/// Returns the rows that note a time which is skipped for this job.
-async fn skip(context: &TypeContext, last: &StoredWork, call: &DueCall, next: SystemTime) -> Result<Rows> {
-    let (job, mut rows) = (&JobId::new(last.actor().clone(), last.id()), last.unchanged());
-    let ActorKey { actor_type, actor_id } = job.actor();
-    tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, reminder = %call.reminder,
-        "a reminder leaves out a time, because its last job has not ended");
-    let skipped = match skipped_for(context.link()?, job).await? {
-        Some(first) => {
-            DueCall { missed: first.missed.saturating_add(call.missed).saturating_add(1), ..first }
+    let Some(call) = job.due_call() else { return Ok(rows) };
+    for other in open_jobs(link, job.actor(), &call.reminder).await? {
+        if let Some(other) = other.job().filter(|other| other.id() != job.id() && other.is_waiting_follower())
+        {
+            rows.push(other.cancelled("was cancelled with the job before it in its schedule"));
         }
-        None => call.clone(),
-    };
-    let body = Bytes::from(StoredDueCall::from(&skipped).encode_to_vec());
-    let key = StoredKey { name: skip_key(job.message()), until: next + SKIP_LIFETIME, body };
-    rows.push(RowChange::Key(key));
+    }
     Ok(rows)
 }
 
-/// Returns the first time that was skipped for a job, with the number of the others.
-async fn skipped_for(link: &StoreLink, job: &JobId) -> Result<Option<DueCall>> {
-    let key = link.load_key(job.actor().clone(), skip_key(job.message())).await?;
-    let stored = key.filter(|key| !key.body.is_empty()).and_then(|key| StoredDueCall::decode(key.body).ok());
-    Ok(stored.as_ref().map(DueCall::from))
+/// Cancels a follower that is about to begin, if its schedule is gone. Returns true if it has.
+pub(crate) async fn cancel_if_unscheduled(link: &StoreLink, follower: &StoredJob) -> Result<bool> {
+    let Some(call) = follower.due_call() else { return Ok(false) };
+    let reminder = link.load_reminder(follower.actor().clone(), call.reminder).await?;
+    if reminder.is_some_and(|reminder| reminder.every.is_some()) {
+        return Ok(false);
+    }
+    let verdict = follower.cancelled("was cancelled, because its schedule has ended");
+    link.commit_rows(follower.actor().clone(), follower.rows(vec![verdict])).await
 }
 
-/// Returns the number of times that were skipped for a job.
-pub(crate) async fn skipped_times(link: &StoreLink, job: &JobId) -> Result<u64> {
-    Ok(skipped_for(link, job).await?.map_or(0, |call| call.missed.saturating_add(1)))
-}
-
-/// Returns the job of this reminder that has not ended, with that number.
+/// Returns the first of the open jobs of a reminder, with the number of times that have come since its start, and wait.
 pub(crate) async fn open_job(
     link: &StoreLink,
     actor: &ActorKey,
-    method: &str,
     reminder: &str,
 ) -> Result<Option<(JobId, u64)>> {
-    let Some(last) = last_job(link, actor, method, reminder).await? else { return Ok(None) };
-    let job = JobId::new(actor.clone(), last.id());
-    Ok(Some((job.clone(), skipped_times(link, &job).await?)))
+    let jobs = open_jobs(link, actor, reminder).await?;
+    let Some((first, followers)) = jobs.split_first() else { return Ok(None) };
+    let missed = |job: &StoredWork| job.due_call().map_or(0, |call| call.missed);
+    let has_taken = first.job().is_some_and(|job| job.has_taken_times() && job.history().began.is_none());
+    let of_followers: u64 = followers.iter().map(|job| missed(job).saturating_add(1)).sum();
+    let times = of_followers + if has_taken { missed(first) } else { 0 };
+    Ok(Some((JobId::new(actor.clone(), first.id()), times)))
 }
 
-/// It is stored, so its form is frozen.
-fn skip_key(job: MessageId) -> Text {
-    format!("quark.skipped\n{job}").into()
+/// Returns the last job of this reminder, unless that has ended. It ends one that has expired, because no worker may take its queue. The
+/// start that follows wakes those who are concerned.
+async fn last_job(link: &StoreLink, actor: &ActorKey, reminder: &str) -> Result<Option<StoredWork>> {
+    for last in open_jobs(link, actor, reminder).await?.into_iter().rev() {
+        let StoredWork::Job(job) = last else { return Ok(Some(last)) };
+        let job = endings::unless_expired(link, job, &|_, _| {}).await?;
+        if !job.status().has_ended() {
+            return Ok(Some(job.into()));
+        }
+    }
+    Ok(None)
 }
 
-/// Returns the job of this reminder that has not ended.
-async fn last_job(
-    link: &StoreLink,
-    actor: &ActorKey,
-    method: &str,
-    reminder: &str,
-) -> Result<Option<StoredWork>> {
-    let own = Queue::of(actor);
+/// Returns the jobs of this reminder that have not ended, in the order of their times.
+async fn open_jobs(link: &StoreLink, actor: &ActorKey, reminder: &str) -> Result<Vec<StoredWork>> {
+    let (own, mut jobs) = (Queue::of(actor), Vec::new());
     let is_wanted = |job: &StoredWork| job.due_call().is_some_and(|call| call.reminder == reminder);
     // In the order in which a job passes them, so that one which moves meanwhile is not missed.
     let mut pages = Pages::of(link, actor, own.clone());
     while let Some(page) = pages.next(PAGE).await? {
-        let mut messages =
+        let messages =
             page.into_iter().map(|stored| QueuedMessage::new(actor.clone(), own.clone(), stored).into());
-        if let Some(job) = messages.find(is_wanted) {
-            return Ok(Some(job));
-        }
+        jobs.extend(messages.filter(is_wanted));
     }
-    let mut rows = reads::open_rows(link, actor).await?;
-    rows.retain(|row| row.start.sender == own);
-    // Only its body names the reminder, which may have had another method before.
-    rows.sort_by_key(|row| row.start.method != method);
-    for row in rows {
+    // Only its body names the reminder.
+    for row in reads::open_rows(link, actor).await?.into_iter().filter(|row| row.start.sender == own) {
+        jobs.retain(|message| message.id() != row.id.message());
         let job = reads::load(link, &row.id).await?.filter(|job| !job.status().has_ended());
-        if let Some(job) = job.map(StoredWork::from).filter(is_wanted) {
-            return Ok(Some(job));
-        }
+        jobs.extend(job.map(StoredWork::from).filter(is_wanted));
     }
-    Ok(None)
+    jobs.sort_by_key(|job| job.due_call().map(|call| call.due));
+    Ok(jobs)
 }

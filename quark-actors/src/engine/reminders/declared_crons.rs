@@ -3,6 +3,7 @@
 //! 1. That actor's silo stores them when all silos of the type declare the same. So they change once in a deploy, at its end.
 //! 2. One that comes due on a silo which does not declare its method is dropped.
 //! 3. So is one that a new silo finds and does not declare, once all silos of the type agree. It looks no more after it has found none.
+//! 4. Any worker can run the job of a task. So there a worker without a cron disagrees with nobody, and the schedule lives while one has it.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -13,6 +14,7 @@ use quark_core::host::Activity;
 use quark_core::{Caller, Error, ErrorKind, Result, SiloInfo};
 
 use crate::base::clock::{Alarm, Poller};
+use crate::base::cron::Cron;
 use crate::persist::StoreLink;
 use crate::persist::turn_changes::TurnChanges;
 use crate::persist::type_context::TypeContext;
@@ -50,10 +52,17 @@ pub(crate) fn declaration(context: &TypeContext) -> Bytes {
 /// # Errors
 /// `CONFLICT` if the actor has moved to a silo with another declaration.
 pub(crate) fn changes(context: &TypeContext, agreed: &[u8]) -> Result<TurnChanges> {
+    let mut changes = TurnChanges::default();
+    if context.is_task()
+        && context.operations().crons.is_empty()
+        && let (Some(cron), _) = Cron::split(&String::from_utf8_lossy(agreed))?
+    {
+        changes.remind(TASK_METHOD, Schedule::from(cron).name(name_of(TASK_METHOD)))?;
+        return Ok(changes);
+    }
     if declaration(context) != agreed {
         return Err(Error::new(ErrorKind::Conflict, "the actor's silo declares other cron times"));
     }
-    let mut changes = TurnChanges::default();
     for (method, cron) in &context.operations().crons {
         changes.remind(method.clone(), Schedule::from(cron.clone()).name(name_of(method)))?;
     }
@@ -89,8 +98,17 @@ fn run_key(name: &str) -> Text {
 }
 
 /// Returns true for the name of a reminder that another program has declared, and this one does not.
-pub(crate) fn is_withdrawn(context: &TypeContext, name: &str) -> bool {
+fn is_withdrawn(context: &TypeContext, name: &str) -> bool {
     name.strip_prefix(PREFIX).is_some_and(|method| !context.operations().crons.contains_key(method))
+}
+
+/// Returns true for the name of a declared reminder that is to be dropped as it comes due on this silo.
+pub(crate) async fn has_ended(context: &TypeContext, name: &str) -> Result<bool> {
+    Ok(match context.caller() {
+        _ if !is_withdrawn(context, name) => false,
+        Some(caller) if context.is_task() => dissenter(context, caller).await?.is_none(),
+        _ => true,
+    })
 }
 
 /// Keeps the declared reminders of a type stored, until its silo stops.
@@ -142,13 +160,13 @@ impl Keeper {
     async fn run(&self) {
         let (mut views, mut pause, actor_type) = (self.caller.watch(), INTERVAL, self.context.name());
         loop {
-            tokio::select! {
-                _ = self.alarm.wait() => {}
-                changed = views.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(pause) => {}
-            }
+            let is_routine = tokio::select! {
+                _ = self.alarm.wait() => false,
+                changed = views.changed() => if changed.is_err() { return } else { false },
+                () = tokio::time::sleep(pause) => pause == INTERVAL,
+            };
             let _work = self.alarm.work();
-            let error = self.look().await.err();
+            let error = self.look(is_routine).await.err();
             // One failure is usual while silos come and go.
             if error.is_none() || pause == RETRY_DELAY {
                 self.context.report_work(Activity::Reminder, ACTOR_ID, DECLARE, error.as_ref());
@@ -160,9 +178,13 @@ impl Keeper {
         }
     }
 
-    async fn look(&self) -> Result<()> {
+    async fn look(&self, is_routine: bool) -> Result<()> {
         let (actor_type, own) = (self.context.name(), declaration(&self.context));
-        if !self.caller.owns(actor_type, ACTOR_ID).unwrap_or(false) || self.are_stored().await? {
+        // The owner of a task may lack its cron, which can only change with the workers.
+        let stands_in = self.context.is_task() && !is_routine;
+        if !(stands_in || self.caller.owns(actor_type, ACTOR_ID).unwrap_or(false))
+            || self.are_stored().await?
+        {
             return Ok(());
         }
         let Some(other) = dissenter(&self.context, &self.caller).await? else {
@@ -224,16 +246,16 @@ async fn dissenter(context: &TypeContext, caller: &Caller) -> Result<Option<Stri
     let (view, actor_type, own) = (caller.view(), context.name(), declaration(context));
     let silos: Vec<_> =
         view.ring_of_actors(actor_type).silos().filter_map(|id| view.silo(id.as_str())).collect();
-    let agree = try_join_all(silos.iter().map(|silo| agrees(caller, actor_type, silo, &own))).await?;
+    let agree = try_join_all(silos.iter().map(|silo| agrees(context, caller, silo, &own))).await?;
     Ok(agree.iter().position(|agrees| !agrees).map(|other| silos[other].silo_id.to_string()))
 }
 
-async fn agrees(caller: &Caller, actor_type: &Text, silo: &SiloInfo, own: &Bytes) -> Result<bool> {
-    let question = caller.call((actor_type.clone(), ACTOR_ID), DECLARED, Bytes::new());
+async fn agrees(context: &TypeContext, caller: &Caller, silo: &SiloInfo, own: &Bytes) -> Result<bool> {
+    let question = caller.call((context.name().clone(), ACTOR_ID), DECLARED, Bytes::new());
     // A silo of a static list stays a member when it has ended, and need not run the type.
     let is_listed = silo.protocol_version.is_none();
     match question.to_silo(silo.silo_id.clone()).timeout(ASK_TIMEOUT).await {
-        Ok(answer) => Ok(answer == own),
+        Ok(answer) => Ok(answer == own || context.is_task() && answer.is_empty()),
         Err(error) => match error.kind() {
             ErrorKind::Unreachable | ErrorKind::NoHandler if is_listed => Ok(true),
             _ => Err(error),

@@ -1,12 +1,14 @@
 //! The scanner's reads of reminders. It knows the time of the first one in each of its partitions, and reads again at that time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quark_core::Result;
 use tokio::time::Instant;
 
 use super::calls::{CompletedCall, ReminderCalls};
+use super::unserved::UnservedSchedules;
 use crate::base::clock::Clock;
 use crate::storage::{DueReminder, ReminderStore};
 
@@ -18,6 +20,7 @@ const MAX_NEW: usize = 64;
 pub(crate) struct DueReminders {
     calls: ReminderCalls,
     clock: Clock,
+    unserved: Arc<UnservedSchedules>,
     /// The partitions that this silo owns, each with the time of its next read, if one is planned.
     next_polls: BTreeMap<u16, Option<Instant>>,
     /// The lanes of the store that could not be read last time.
@@ -25,8 +28,8 @@ pub(crate) struct DueReminders {
 }
 
 impl DueReminders {
-    pub(crate) fn new(calls: ReminderCalls, clock: Clock) -> Self {
-        Self { calls, clock, next_polls: BTreeMap::new(), failed_lanes: BTreeSet::new() }
+    pub(crate) fn new(calls: ReminderCalls, clock: Clock, unserved: Arc<UnservedSchedules>) -> Self {
+        Self { calls, clock, unserved, next_polls: BTreeMap::new(), failed_lanes: BTreeSet::new() }
     }
 
     /// Sets the partitions that this silo owns, and has all of them read.
@@ -34,6 +37,7 @@ impl DueReminders {
         let now = self.clock.instant();
         self.next_polls = partitions.into_iter().map(|partition| (partition, Some(now))).collect();
         self.calls.retain(|partition| self.next_polls.contains_key(&partition));
+        self.unserved.retain(|partition| self.next_polls.contains_key(&partition));
     }
 
     /// Has a partition read next, if this silo owns it.
@@ -89,10 +93,11 @@ impl DueReminders {
     ) -> Result<()> {
         self.next_polls.extend(partitions.iter().map(|partition| (*partition, None)));
         // Reads only one reminder per partition at first, because few partitions have any that are due.
-        let first = store.next_reminders(partitions, 1).await?;
+        let first = store.next_reminders(partitions.clone(), 1).await?;
         let (due, later) = first.into_iter().partition::<Vec<_>, _>(|reminder| reminder.due <= now);
         later.iter().for_each(|reminder| self.poll_when_due(reminder, now, instant));
         let due: Vec<u16> = due.iter().map(|reminder| reminder.actor.partition()).collect();
+        self.unserved.retain(|partition| due.contains(&partition) || !partitions.contains(&partition));
         if due.is_empty() {
             return Ok(());
         }
@@ -111,6 +116,7 @@ impl DueReminders {
         }
         for partition in due {
             let found = found.remove(&partition).unwrap_or_default();
+            self.unserved.note(partition, &found);
             let is_complete = counts.get(&partition).is_none_or(|count| *count < most);
             if is_complete {
                 self.calls.forget_others(partition, found.iter());

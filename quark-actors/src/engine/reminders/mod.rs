@@ -7,3 +7,4 @@ pub(crate) mod due;
 pub(crate) mod notice;
 pub(crate) mod run;
 pub(crate) mod task_schedules;
+pub(crate) mod unserved;

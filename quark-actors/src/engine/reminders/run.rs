@@ -72,13 +72,17 @@ impl ReminderRun {
         let without_call = |reminder, next, changes| {
             Ok(Some((RunningReminder::new(reminder, method.clone(), next, None), DueWork::Store(changes))))
         };
-        if cron.is_some() && declared_crons::is_withdrawn(context, &name) {
+        if cron.is_some() && declared_crons::has_ended(context, &name).await? {
             return without_call(reminder, None, TurnChanges::default());
         }
         let starts_job = cron_jobs::starts_job(context, &method);
         let is_schedule = cron.is_some() || (next.is_some() && starts_job);
         if is_schedule && options.clock.skips_schedules() {
             return without_call(reminder, next, TurnChanges::default());
+        }
+        // The method or the job must not find that its time has not come yet.
+        if let Some(early) = due.duration_since(context.now()).ok().filter(|early| *early < MAX_DRIFT) {
+            tokio::time::sleep(early).await;
         }
         if starts_job {
             let changes = cron_jobs::start(context, &actor, (&reminder, &*method), &call, next).await?;
@@ -119,10 +123,6 @@ impl ReminderRun {
             && let Some(note) = declared_crons::note_of_run(&name, now, next)
         {
             drop(link.commit_rows(actor.clone(), vec![note].into()).await);
-        }
-        // The method must not find that its time has not come yet.
-        if let Some(early) = due.duration_since(context.now()).ok().filter(|early| *early < MAX_DRIFT) {
-            tokio::time::sleep(early).await;
         }
         [Event::Recorded, Event::Begun].into_iter().for_each(|event| run.on(event, &rules(context, false)));
         let running = RunningReminder::new(reminder, method.clone(), next, permit);

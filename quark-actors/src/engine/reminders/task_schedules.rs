@@ -2,7 +2,7 @@
 //!
 //! 1. **The reminder's arguments are the whole start**, with its terms. Its method is the mark [`METHOD`].
 //! 2. **Each write changes the actor's tag.** So a turn that has read the old schedule cannot store that again with its next time.
-//! 3. **The same times keep the next time**, and the same start with them writes nothing.
+//! 3. **The same times keep the next time**, and the same start with them writes nothing. Another expression keeps a passed time that it has too.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl TaskSchedule {
             let stored = link.load_reminder(self.actor.clone(), TASK_METHOD.into()).await?;
             let (asked, now) = (Instant::now(), link.now().await?.shown);
             let ReminderChange::Set(mut new) =
-                self.reminder.clone().into_change(now, asked, &ENCODING.into(), None)
+                self.reminder.clone().into_change(now, asked, &ENCODING.into(), stored.clone())
             else {
                 return Ok(None);
             };

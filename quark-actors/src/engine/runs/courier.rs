@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use quark_core::host::{self, Activity, ActorWork};
-use quark_core::{Caller, Envelope, Error, ErrorKind, Request, Result};
+use quark_core::{Caller, Envelope, Error, Request, Result};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::sleep;
 
@@ -30,7 +30,7 @@ use crate::engine::wakeup::{Receivers, Wakeup};
 use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::{TypeContext, silo_ended};
-use crate::rules::jobs::{JobId, JobRecord, StoredJob};
+use crate::rules::jobs::{JobId, JobRecord, StoredJob, verdicts};
 use crate::rules::runs::code::StopReason;
 use crate::rules::runs::{
     Delivery, Ending, Event, History, QueuedMessage, Reading, Run, State, StoredWork, run_context,
@@ -118,7 +118,7 @@ impl Courier<'_> {
     ) -> Result<Option<Begun>> {
         let (kind, id) = (work.kind(), &self.actor.actor_id);
         let (is_job, is_late) = (work.job().is_some(), arrival.is_late());
-        let may_have_entries =
+        let mut may_have_entries =
             work.job().is_some_and(|job| job.row().state.was_claimed || job.row().news > 0);
         let fate = self.fate_of_holder(work.history(), is_job).await;
         if fate == Fate::Holds {
@@ -129,6 +129,9 @@ impl Courier<'_> {
             && Box::pin(reads::has_steps(self.link, job)).await?
         {
             work = job.clone().with_steps().into();
+        }
+        if let Some(follower) = work.job().filter(|job| job.is_waiting_follower()) {
+            may_have_entries |= Box::pin(cron_jobs::cancel_if_unscheduled(self.link, follower)).await?;
         }
         let (policy, retry) = (self.context.operations().attempt_policy, work.retry());
         let mut run = Run::new(kind, work.history().clone()).with_policy(policy);
@@ -228,6 +231,9 @@ impl Courier<'_> {
             (body.encoding.as_str().into(), body.correlation_id.as_str().into());
         (envelope.traceparent, envelope.tracestate) =
             (body.traceparent.as_str().into(), body.tracestate.as_str().into());
+        if body.is_after_failure() {
+            host::mark_after_failure(&mut envelope);
+        }
         let delivery = delivery.clone();
         match host::local_request(self.caller, envelope, move |error| delivery.clone().reject(error)) {
             Ok(request) => Ok(Some(request)),
@@ -342,8 +348,12 @@ impl Courier<'_> {
         }
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or_else(|| ending.clone());
         let ends_job = delivery.is_job() && matches!(ending, Ending::Done | Ending::GivenUp(_));
-        let store = async |rows| match ends_job {
+        let store = async |mut rows: Rows| match ends_job {
             true => {
+                if delivery.due_call().is_some() && is_cancelled(delivery) {
+                    let own = delivery.stored_job();
+                    rows.append(Box::pin(cron_jobs::cancellation_of_follower(self.link, own)).await?);
+                }
                 let job = delivery.work().id();
                 let is_awaited = self.waiters.has(&(self.actor.actor_id.clone(), job));
                 self.commit_ending(rows, job, is_awaited.then(|| delivery.record(&ending)).flatten()).await
@@ -368,10 +378,6 @@ impl Courier<'_> {
                             && !Box::pin(store.send_first_undos()).await? =>
                     {
                         Ok(false)
-                    }
-                    _ if delivery.due_call().is_some() && is_failure(delivery, &ending) => {
-                        let (job, rows) = (delivery.stored_job().id(), delivery.rows_for(&ending));
-                        Box::pin(cron_jobs::end_with_catch_up(self.context, job, rows, store)).await
                     }
                     _ if ends_job && successors::are_cancelled(delivery) => {
                         Box::pin(successors::end_and_cancel(delivery, &ending, store)).await
@@ -452,9 +458,7 @@ fn ends_after_signals(job: &Delivery, ending: &Ending) -> bool {
     *ending != Ending::Done || job.stored_job().may_meet_arrivals() && has_entries()
 }
 
-/// Returns true if a job ends without success, and was not cancelled.
-fn is_failure(job: &Delivery, ending: &Ending) -> bool {
-    let Ending::GivenUp(error) = ending else { return false };
-    let verdict = job.journal().and_then(|journal| journal.verdict());
-    verdict.as_ref().unwrap_or(error).kind() != ErrorKind::Cancelled
+/// Returns true if somebody has cancelled a job, which neither its timeout nor its expiry does.
+fn is_cancelled(job: &Delivery) -> bool {
+    job.journal().and_then(|journal| journal.verdict()).is_some_and(|verdict| verdicts::ends_loop(&verdict))
 }

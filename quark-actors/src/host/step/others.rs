@@ -32,6 +32,10 @@ impl Shared {
             self.go_on().await?;
             self.check_may_run().await?;
             self.check_races().await?;
+            let now = self.job().context().now();
+            if let Some(Err(error)) = child.body.terms.as_ref().map(|terms| terms.check_start_at(now)) {
+                return self.end_with(Err(self.failed(&error))).await.map(|()| None);
+            }
             let (entry, start) = child::started(self.job(), &self.path, child, self.plan.has_undo);
             self.store(entry, start).await?;
             self.tell_of_beginning();

@@ -230,6 +230,7 @@ fn signalled(
 fn run_again(job: &StoredJob, entries: Option<&Entries>, now: SystemTime) -> Rows {
     let mut body =
         Body { key: None, is_tracked: true, run_again_of: job.id().to_string(), ..job.body().clone() };
+    body.due_call = job.due_call().map(|call| Box::new((&call).into()));
     // It meets no other job, but its own retry must spare a newer one.
     if job.if_exists() == IfExists::Replace {
         body.terms.get_or_insert_default().set_if_exists(IfExists::Replace);

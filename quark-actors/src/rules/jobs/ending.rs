@@ -30,7 +30,7 @@ use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::values::job_policy::Retention;
 use crate::values::letter::{Body, MAX_FAILURE, StartKey, StoredError, without_middle};
 use crate::values::refusal::is_refusal;
-use crate::values::start_options::{AFTER_FAILURE, TASK_METHOD, Terms, id_made_of};
+use crate::values::start_options::{TASK_METHOD, Terms, id_made_of};
 use crate::values::step_failed::{JobError, StepFailed, logged_text};
 use crate::values::typed_calls::JSON;
 
@@ -280,7 +280,6 @@ impl JobEnd<'_> {
         let has_timed_out = self.outcome.as_ref().is_err_and(verdicts::is_timed_out);
         let is_owed = job.row().start.sender.has_undos() && self.outcome.is_err();
         let is_alarming = status == JobStatus::Failed || is_owed || has_timed_out && policy.alarms_at_timeout;
-        let is_alarming = is_alarming || self.has_expired() && job.expires_before_its_time();
         progress.is_problem = is_alarming && body.parent.is_none() || !progress.doubts.is_empty();
 
         let after = |time: Duration| Some(to_millis((now + time + Duration::from_secs(1)).min(*NEVER)));
@@ -366,7 +365,14 @@ impl JobEnd<'_> {
     /// Returns the name of the task that is started if this job fails.
     fn failure_handler(&self) -> Option<&Text> {
         let (options, body) = (self.context.operations(), self.job.body());
-        let takes_default = body.parent.is_none() && !body.context().contains_key(AFTER_FAILURE);
+        // A child leaves the default to its parent, so the job of an actor must take it then.
+        let has_failed_child = || {
+            let mut children = self.entries.of_kind(EntryKind::Begun).filter(|begun| begun.child().is_some());
+            children
+                .any(|begun| self.entries.delivered(&begun.path()).is_some_and(|it| it.outcome().is_err()))
+        };
+        let takes_default =
+            body.parent.is_none() && !body.is_after_failure() && (body.is_task() || has_failed_child());
         options.on_failure.as_ref().or(options.default_on_failure.as_ref().filter(|_| takes_default))
     }
 
@@ -392,7 +398,7 @@ impl JobEnd<'_> {
         terms.is_task = true;
         terms.inherit_context(self.job.body().context());
         if self.context.operations().default_on_failure.is_some() {
-            terms.context.insert(AFTER_FAILURE.to_owned(), "1".to_owned());
+            terms.set_after_failure();
         }
         let body = Body {
             method: TASK_METHOD.to_owned(),

@@ -309,7 +309,6 @@ impl Line {
         let first_of_loop = self.first_of_loop(new).unwrap_or_else(|| was.first_of_loop.clone());
         self.change(old.id(), |progress| {
             progress.first_of_loop = first_of_loop;
-            progress.expires_before_its_time = new.expires_before_its_time();
             progress.replaced = Some(to_millis(sent));
             (progress.expires, progress.context) = (new.expiry(), new.body().context().clone());
             new.predecessor_of_start().clone_into(&mut progress.predecessor);

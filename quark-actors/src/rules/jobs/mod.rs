@@ -23,6 +23,7 @@ mod portable;
 mod progress;
 mod record;
 mod reported;
+mod scheduled;
 mod start;
 mod start_key;
 mod stored;

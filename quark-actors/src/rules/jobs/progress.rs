@@ -107,9 +107,7 @@ pub(crate) struct JobProgress {
     /// When a job with a chosen id expires. The starts of that id read only rows, without their terms.
     #[prost(int64, optional, tag = "33")]
     pub(super) expires: Option<i64>,
-    /// The last start that has replaced its arguments has a time as its delay, and expires before that.
-    #[prost(bool, tag = "39")]
-    pub(super) expires_before_its_time: bool,
+    // Stored jobs may have the tag 39, which means nothing any more.
     /// The context of the last start that has replaced its arguments.
     #[prost(btree_map = "string, string", tag = "34")]
     pub(super) context: BTreeMap<String, String>,
@@ -130,6 +128,9 @@ pub(crate) struct JobProgress {
     /// The same for the first job of its [loop](super::loops), unless it is that itself.
     #[prost(string, tag = "71")]
     pub(super) first_of_loop: String,
+    /// Replaces the `missed` of its reminder, once it has [taken further times](super::scheduled).
+    #[prost(uint64, tag = "85")]
+    pub(super) missed: u64,
 }
 
 /// The time between a failure and the next attempt.

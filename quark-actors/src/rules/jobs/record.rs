@@ -184,7 +184,7 @@ impl JobRecord {
         self.cause().is_some_and(|cause| verdicts::is_timed_out(&cause))
     }
 
-    /// Returns true if it has failed or timed out, or could never run. An undo is still owed when it is refused or cancelled.
+    /// Returns true if it has failed or timed out. An undo is still owed when it is refused or cancelled.
     pub(crate) fn has_failed(&self) -> bool {
         let (status, is_undo) = (self.status(), Queue::named(self.sender.as_str()).has_undos());
         status == JobStatus::Failed

@@ -232,7 +232,7 @@ impl StoredJob {
     /// Returns the error with which it is to end, if it has expired.
     pub(crate) fn expiry_verdict(&self, now: SystemTime) -> Option<Error> {
         let time = self.expiry().map(from_millis).filter(|time| *time <= now && self.may_be_indexed())?;
-        Some(verdicts::expired(time, self.wakes().filter(|_| self.expires_before_its_time())))
+        Some(verdicts::expired(time))
     }
 
     /// Returns the change that cancels it if it has expired. That requires its version.
@@ -243,14 +243,6 @@ impl StoredJob {
     /// Returns the change that gives the store's index its expiry.
     pub(crate) fn expiry_indexed(&self) -> RowChange {
         RowChange::job(self.id(), JobChange::SetExpiry(self.expiry().map(from_millis)))
-    }
-
-    /// Returns true if it was started for a time that it could not reach before its expiry.
-    pub(super) fn expires_before_its_time(&self) -> bool {
-        let own = self.body.terms.as_ref().filter(|_| self.progress.replaced.is_none());
-        own.map_or(self.progress.expires_before_its_time, |terms| {
-            terms.expires_before_its_time(self.row.start.sent)
-        })
     }
 
     /// Returns true for a child and for an undo, which stand for nothing but themselves.

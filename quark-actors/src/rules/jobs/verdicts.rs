@@ -78,16 +78,9 @@ pub(crate) fn is_timed_out(error: &Error) -> bool {
     error.reason() == Some(Reason::JobTimeout)
 }
 
-/// Returns the verdict of a task whose code has not begun by this time. `delay` is the later time for which it was started.
-pub(crate) fn expired(time: SystemTime, delay: Option<SystemTime>) -> Error {
-    let remark = delay.filter(|delay| *delay >= time).map(|delay| {
-        format!(
-            "; it could never run, because its delay lasts until {}, and expires counts from the start",
-            time_text(delay)
-        )
-    });
-    let how =
-        format!("has expired, because it had not begun by {}{}", time_text(time), remark.unwrap_or_default());
+/// Returns the verdict of a task whose code has not begun by this time.
+pub(crate) fn expired(time: SystemTime) -> Error {
+    let how = format!("has expired, because it had not begun by {}", time_text(time));
     cancellation(&how).with_reason(Reason::Expired)
 }
 

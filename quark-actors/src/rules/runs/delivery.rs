@@ -65,7 +65,7 @@ impl Reading {
 pub(crate) fn run_context(context: &TypeContext, has_used_key: bool) -> Context<'_> {
     let operations = context.operations();
     Context {
-        retry: &operations.retry_policy,
+        retry: Cow::Borrowed(&operations.retry_policy),
         give_up_after: Some(operations.give_up_after),
         keep_keys: operations.keep_keys,
         now: context.now(),
@@ -81,7 +81,7 @@ pub(crate) struct Delivery {
     operation: Operation,
     /// The reminder that has started this job.
     due_call: Option<Box<DueCall>>,
-    /// What the step of its parent has given in place of the policy of its type.
+    /// What the step of its parent has given. It inherits from the policy of its type.
     retry: Option<Box<Retry>>,
     reading: Reading,
     run: Watched<Run>,

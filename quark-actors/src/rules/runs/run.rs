@@ -17,6 +17,7 @@
 //! 9. **Code that has begun and is cut off was *interrupted***, and so was any job whose claim is found. If its task says so, the job
 //!    then fails. Otherwise an `attempt_timeout` counts as a failure, and a stop as nothing.
 
+use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 
 use quark_core::host::{Reason, RetryAdvice};
@@ -189,7 +190,7 @@ impl Event {
 
 /// The surroundings of one event.
 pub(crate) struct Context<'a> {
-    pub(crate) retry: &'a Retry,
+    pub(crate) retry: Cow<'a, Retry>,
     /// For a policy without a time limit of its own.
     pub(crate) give_up_after: Option<Duration>,
     pub(crate) keep_keys: Duration,
@@ -200,10 +201,13 @@ pub(crate) struct Context<'a> {
     pub(crate) has_used_key: bool,
 }
 
-impl<'a> Context<'a> {
-    /// Returns it with another policy, if one is given.
-    pub(crate) fn with_retry(self, retry: Option<&'a Retry>) -> Self {
-        Self { retry: retry.unwrap_or(self.retry), ..self }
+impl Context<'_> {
+    /// Returns it with another policy, if one is given. That inherits from the one that it replaces.
+    pub(crate) fn with_retry(mut self, retry: Option<&Retry>) -> Self {
+        if let Some(retry) = retry {
+            self.retry = Cow::Owned(retry.clone().inheriting(&self.retry));
+        }
+        self
     }
 }
 

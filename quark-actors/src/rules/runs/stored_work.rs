@@ -107,7 +107,7 @@ impl StoredWork {
 
     /// Returns the reminder that has started this job.
     pub(crate) fn due_call(&self) -> Option<DueCall> {
-        self.body().due_call.as_deref().map(DueCall::from)
+        self.job().map_or_else(|| self.body().due_call.as_deref().map(DueCall::from), StoredJob::due_call)
     }
 
     /// Returns the policy that the step of its parent has given it.

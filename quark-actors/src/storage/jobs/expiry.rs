@@ -10,6 +10,8 @@ use crate::storage::NEVER;
 pub enum Expiry {
     /// It counts from the start, whose time may be that of its commit.
     After(Duration),
+    /// It counts from this time, or from the start if that is later.
+    AfterDue(SystemTime, Duration),
     /// It is a time.
     At(SystemTime),
 }
@@ -20,6 +22,7 @@ impl Expiry {
     pub fn time(self, sent: SystemTime) -> SystemTime {
         match self {
             Self::After(duration) => sent.checked_add(duration).map_or(*NEVER, |time| time.min(*NEVER)),
+            Self::AfterDue(due, duration) => Self::After(duration).time(sent.max(due)),
             Self::At(time) => time,
         }
     }

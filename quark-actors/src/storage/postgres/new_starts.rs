@@ -12,6 +12,9 @@ fn with_fields<T>(start: &NewStart, take: impl FnOnce(&[&dyn Parameter]) -> T) -
     let (actor, job_of_key) = (start.id.actor(), start.job_of_key.map(|job| job.0.to_be_bytes()));
     let (expires_after, expires_at) = match start.expiry {
         Some(Expiry::At(time)) => (None, Some(to_millis(time))),
+        Some(expiry @ Expiry::AfterDue(due, after)) => {
+            (Some(after.as_millis() as i64), Some(to_millis(expiry.time(due))))
+        }
         after => (after.map(|after| to_millis(after.time(SystemTime::UNIX_EPOCH))), None),
     };
     take(&[

@@ -1770,7 +1770,7 @@ CREATE OR REPLACE FUNCTION quark.rows_of_tasks(cl text, starts quark.new_start[]
         trace || '\x5001'::bytea || coalesce(key_fields[t.ordinality], '') || int4send(
             (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
         b.is_alone, NOT b.is_alone, CASE WHEN b.is_alone THEN 'ordered' ELSE 'delayed' END,
-        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END, coalesce(t.expires_at, at + t.expires_after)
+        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END, greatest(t.expires_at, at + t.expires_after)
     FROM unnest(starts) WITH ORDINALITY t,
         LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
             coalesce(t.delay_until, at + t.delay)) a (id, size, due),
@@ -2002,13 +2002,13 @@ BEGIN
     END LOOP;
     IF expires_ms = 0 THEN
         PERFORM quark.refuse_option('expires', options -> 'expires', 'must be above 0');
-    ELSIF expires_ms <= delay_ms OR expires_at <= delay_until THEN
+    ELSIF expires_at <= delay_until OR delay_ms > 0 AND expires_at <= quark.now_ms() + delay_ms THEN
         PERFORM quark.refuse_option('expires', options -> 'expires', 'must be later than the end of the delay, or the job could never run');
-    ELSIF quark.now_ms() + expires_ms <= delay_until OR delay_ms > 0 AND expires_at <= quark.now_ms() + delay_ms THEN
-        RAISE WARNING USING MESSAGE = format('a job of %s can never run: expires=%s comes before the end of delay=%s', left(name, 80),
-            options -> 'expires', options -> 'delay'), HINT = 'A duration counts from the start. Write expires=time + ... instead.';
     END IF;
-    terms := terms || quark.number_field(9, expires_ms) || quark.number_field(10, expires_at) || quark.number_field(13, delay_until);
+    terms := terms || quark.number_field(10, expires_at) || quark.number_field(13, delay_until) || quark.number_field(14, expires_ms);
+    -- The job expires at the later one of the two.
+    expires_at := coalesce(expires_at, delay_until + expires_ms);
+    expires_ms := coalesce(delay_ms, 0) + expires_ms;
     delay_ms := coalesce(delay_ms, greatest(delay_until - quark.now_ms(), 0));
     delay := make_interval(secs => least(delay_ms, 3110400000000) / 1000.0);
     RETURN quark.start_one(cluster, true, true, name, id, NULL, NULL, arguments, encoded, key, traceparent,

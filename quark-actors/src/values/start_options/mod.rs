@@ -2,10 +2,9 @@
 //! The schema of PostgreSQL writes them too.
 //!
 //! 1. **An option that is not given is not stored**.
-//! 2. **Children, compensations and `on_failure` inherit the context**, and children that are tasks the fairness key. A task that
+//! 2. **Children, compensations and `on_failure` inherit the context**, and children the fairness key, also through the job of an actor. A task that
 //!    starts its own id passes on both, and its queue.
 
-mod late_delay;
 mod table;
 
 use std::collections::BTreeMap;
@@ -28,7 +27,7 @@ use crate::values::retry::StoredRetry;
 /// The method of every task. Its name is the type of its actor.
 pub const TASK_METHOD: &str = "run";
 /// The name of the entry in the context of a failure handler and of its descendants, if their program has a default handler. As an
-/// entry, it passes through every way of starting a task.
+/// entry, it passes through every way of starting a task, and through messages. Calls have it in their chain.
 pub(crate) const AFTER_FAILURE: &str = "quark.after_failure";
 /// Begins the id of a task that was started without one.
 const MADE: char = '~';
@@ -91,8 +90,11 @@ pub(crate) struct Terms {
     /// Overrides the queue of the task.
     #[prost(string, optional, tag = "8")]
     pub(crate) queue: Option<String>,
-    /// `expires` as a duration from the start.
+    /// `expires` as a duration from the start, which only the stored jobs and schedules of earlier releases have.
     #[prost(uint64, optional, tag = "9")]
+    expires_after_start_ms: Option<u64>,
+    /// `expires` as a duration from the time at which the job is due.
+    #[prost(uint64, optional, tag = "14")]
     expires_ms: Option<u64>,
     /// `expires` as a time, in Unix milliseconds.
     #[prost(int64, optional, tag = "10")]
@@ -159,30 +161,31 @@ impl Terms {
     }
 
     pub(crate) fn expiry(&self) -> Option<Expiry> {
-        let after = || self.expires_ms.map(|after| Expiry::After(Duration::from_millis(after)));
-        self.expires_at.map(|time| Expiry::At(from_millis(time))).or_else(after)
-    }
-
-    /// Returns true if a job that is started at this time expires before a delay that is a time. Its caller has probably counted the
-    /// expiry from that time.
-    pub(crate) fn expires_before_its_time(&self, sent: SystemTime) -> bool {
-        self.delay_until.zip(self.expiry_from(sent)).is_some_and(|(until, expires)| expires <= until)
+        let after = |millis| Expiry::After(Duration::from_millis(millis));
+        match (self.expires_at, self.expires_ms, self.end_of_delay()) {
+            (Some(time), ..) => Some(Expiry::At(from_millis(time))),
+            (_, Some(millis), Some(due)) => Some(Expiry::AfterDue(due, Duration::from_millis(millis))),
+            (_, Some(millis), None) => Some(after(self.delay_ms.saturating_add(millis))),
+            _ => self.expires_after_start_ms.map(after),
+        }
     }
 
     pub(crate) fn has_expiry(&self) -> bool {
-        self.expires_at.is_some() || self.expires_ms.is_some()
+        self.expiry().is_some()
     }
 
     pub(crate) fn set_expires_after(&mut self, time: Duration) {
-        (self.expires_ms, self.expires_at) = (Some(millis(time)), None);
+        self.clear_expiry();
+        self.expires_ms = Some(millis(time));
     }
 
     pub(crate) fn set_expires_at(&mut self, time: SystemTime) {
-        (self.expires_ms, self.expires_at) = (None, Some(to_millis(time.min(*NEVER))));
+        self.clear_expiry();
+        self.expires_at = Some(to_millis(time.min(*NEVER)));
     }
 
     pub(crate) fn clear_expiry(&mut self) {
-        (self.expires_ms, self.expires_at) = (None, None);
+        (self.expires_ms, self.expires_at, self.expires_after_start_ms) = (None, None, None);
     }
 
     /// Adds the entries of another job's context that this one lacks.
@@ -197,6 +200,15 @@ impl Terms {
         self.queue = self.queue.take().or_else(|| predecessor.queue.clone());
         self.fairness_key = self.fairness_key.take().or_else(|| predecessor.fairness_key.clone());
         self.inherit_context(&predecessor.context);
+    }
+
+    pub(crate) fn set_after_failure(&mut self) {
+        self.context.insert(AFTER_FAILURE.to_owned(), "1".to_owned());
+    }
+
+    /// Returns true for the terms of a plain message that descends from a failure handler.
+    pub(crate) fn is_only_after_failure(&self) -> bool {
+        self.context.keys().eq([AFTER_FAILURE]) && !self.needs_job()
     }
 
     /// Returns false for terms that a message may have too: the context of the job that it compensates.
@@ -232,12 +244,16 @@ impl Terms {
                 return Err(self.refusal_of_expires(problem));
             }
         }
-        let never_runs = match (self.expires_ms, self.expires_at, self.delay_until) {
-            (Some(after), _, None) => after <= self.delay_ms,
-            (_, Some(at), Some(until)) => at <= until,
-            _ => false,
-        };
-        if never_runs {
+        self.check_expiry_follows(self.end_of_delay())
+    }
+
+    /// Checks what depends on the moment of the start. A replay must not ask this again.
+    pub(crate) fn check_start_at(&self, now: SystemTime) -> Result<()> {
+        self.check_expiry_follows((self.delay_ms > 0).then(|| now + Duration::from_millis(self.delay_ms)))
+    }
+
+    fn check_expiry_follows(&self, end_of_delay: Option<SystemTime>) -> Result<()> {
+        if self.expires_at.zip(end_of_delay).is_some_and(|(at, due)| from_millis(at) <= due) {
             return Err(self
                 .refusal_of_expires("must be later than the end of the delay, or the job could never run"));
         }

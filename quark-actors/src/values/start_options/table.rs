@@ -29,7 +29,7 @@ pub enum OptionValue {
     Text(String),
     /// See [`OptionKind::Integer`].
     Integer(i32),
-    /// A [moment](OptionKind::Moment) that counts from the start.
+    /// A [moment](OptionKind::Moment) that is a duration.
     After(Duration),
     /// A [moment](OptionKind::Moment) on the store's clock.
     At(SystemTime),

@@ -46,6 +46,8 @@ impl Starter<'_> {
         for (place, job) in jobs.iter().enumerate() {
             match self.jobs[1].job(job.id.clone()).result::<String>(None).await {
                 Ok(edition) if edition == "second" || place < newer => {}
+                // "A job that waits behind the last one is cancelled if its schedule has ended."
+                Err(error) if place > 0 && error.message().contains("its schedule has ended") => {}
                 other => return Err(format!("the job {place} of a schedule has ended with {other:?}")),
             }
         }

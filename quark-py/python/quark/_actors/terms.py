@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple, Optional
 
 from .. import _quark
-from .._runtime.logging import logger
 
 IfExists = Literal["queue", "skip", "replace"]
 
@@ -31,13 +30,13 @@ class Terms(NamedTuple):
         if not changed:
             return self
         terms = Terms(self.is_task, changed, self.predecessor)
-        _quark.check_terms(terms, task, has_id=True, warns=False)  # A later call may give the id.
+        _quark.check_terms(terms, task, has_id=True, is_start=False)  # A later call may give the id.
         return terms
 
-    def check(self, task: str, *, has_id: bool) -> None:
-        """Precedes a start. It also logs the warning of the core, in the thread and context of the caller."""
-        if self.options and (warning := _quark.check_terms(self, task, has_id=has_id, warns=True)) is not None:
-            logger("quark.handler").warning("%s", warning)
+    def check(self, task: str, *, has_id: bool, is_replayed: bool) -> None:
+        """Precedes a start. In code that may be replayed, what depends on the moment is checked only when the start is made."""
+        if self.options:
+            _quark.check_terms(self, task, has_id=has_id, is_start=not is_replayed)
 
     def __str__(self) -> str:
         return ", ".join(f"{name}={value!r}" for name, value in self.options.items())

@@ -16,6 +16,7 @@ def cron(text: str, *, zone: Union[str, tzinfo, None] = None) -> Callable[[Funct
 
     It is a :meth:`reminder <Actor.remind>` of the class's actor with the id ``"cron"``, which needs no first call. The zone is a name
     or a ``ZoneInfo``, and UTC unless given. New times take effect when all silos of the class have them. A silo whose class lacks the decorator drops the reminder.
+    The schedule of a task ends when none of its workers has it.
     """
     name = zone_name(zone)
     _quark.check_cron(text, name)

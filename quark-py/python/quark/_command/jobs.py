@@ -115,7 +115,7 @@ def run(options: Options) -> int:
     elif options.action == "pause":
         print("paused" if admin.pause(words[0], force=options.force) else "it is paused already")
         if admin.schedules(words[0]):
-            output.warn("each of its schedules keeps one job for the resumption, and leaves out its further times")
+            output.warn("each of its schedules keeps one job for the resumption, which stands for all its times until then")
     elif options.action == "paused":
         types, jobs = admin.paused()
         rows = [*((name, time_text(since)) for name, since in types.items()), *((job.id, "") for job in jobs)]

@@ -52,7 +52,7 @@ def run(options: Options) -> int:
 
 
 def _row(one: Schedule) -> tuple[str, ...]:
-    skips = f"has skipped {output.some(one.skipped, 'time')}: {one.open_job} has not ended" if one.skipped else ""
+    skips = f"is {output.some(one.skipped, 'time')} behind: {one.open_job} has not ended" if one.skipped else ""
     is_overdue = one.next is not None and one.next < datetime.now(timezone.utc) - _OVERDUE
     overdue = "is overdue; does a silo run it?" if is_overdue else ""
     return *one[:4], output.time_text(one.last), output.time_text(one.next), one.error or skips or overdue

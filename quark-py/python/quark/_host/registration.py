@@ -12,7 +12,7 @@ from .._actors.encoding import Method, State, methods_of, own_method
 from .._actors.functions import functions_of, member_of, plain_signature
 from .._actors.proxies import id_text
 from .._actors.retries import Retry
-from .._runtime import logging, requests
+from .._runtime import configuration, logging, requests
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._values import secrets
@@ -127,6 +127,9 @@ def _native_actor(
         options["task"], options["failure_task"] = kind._quark_definition, kind._quark_on_failure
         options["default_failure_task"] = kind._quark_default_on_failure
         options["attempt_policy"] = kind._quark_attempt_policy
+    elif jobs and (handler := configuration.defaults().get("on_failure")) is not None:
+        handler = configuration.imported("defaults['on_failure']", handler) if isinstance(handler, str) else handler
+        options["default_failure_task"] = handler.name
     options["parameters"] = [(method.name, method.parameters.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)
     options["secrets"] = _secret_places(kind, state, [*methods.values(), *jobs])

@@ -16,6 +16,7 @@ from .._runtime import configuration
 from .._runtime.clock import now
 from .._runtime.logging import warn_once
 from .._runtime.owner import direct_call, running
+from .._runtime.requests import current
 from .._workflows import progress
 from .._workflows.jobs import AFTER_FAILURE, programs_context
 from .._workflows.step_levels import running_task
@@ -88,9 +89,9 @@ def current_job() -> CurrentJob:
     if (job := _native_job()) is not None and (facts := job.facts()) is not None:
         id, sent, priority, attempt, is_last, was_interrupted = facts
         sent = datetime.fromtimestamp(sent, timezone.utc)
-        current = CurrentJob(id, sent, priority, attempt, is_last, was_interrupted, programs_context(job.start_context))
-        vars(current)["_native"] = job
-        return current
+        found = CurrentJob(id, sent, priority, attempt, is_last, was_interrupted, programs_context(job.start_context))
+        vars(found)["_native"] = job
+        return found
     if (call := direct_call.get()) is None:
         raise RuntimeError("current_job() is available only while a task or a job runs")
     stand_in: CurrentJob = call.job
@@ -107,7 +108,9 @@ def running_context() -> dict[str, str]:
 def context_for_start(task: str, id: str, *, inherits: bool) -> dict[str, str]:
     """Returns what the settings and the running job add to the context of a start. A successor always `inherits`."""
     if (view := _view_of_job()) is None:
-        return configuration.context()
+        origin = current.get()
+        is_marked = isinstance(origin, (_quark.Request, _quark.Scope)) and _quark.is_after_failure(origin)
+        return {**configuration.context(), AFTER_FAILURE: "1"} if is_marked else configuration.context()
     inherited = dict(view.job.start_context)
     mark = {AFTER_FAILURE: "1"} if AFTER_FAILURE in inherited else {}
     if not inherits and (running_task(), view.job.actor_id) != (task, id):
@@ -123,6 +126,10 @@ def context_for_start(task: str, id: str, *, inherits: bool) -> dict[str, str]:
         name: text for name, text in added.items() if name not in inherited or view.context_before.get(name) != text
     }
     return {**changed, **mark}
+
+
+def is_in_job() -> bool:
+    return _view_of_job() is not None
 
 
 def _view_of_job() -> Optional[View]:

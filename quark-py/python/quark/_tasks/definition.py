@@ -43,8 +43,8 @@ class Definition:
         self.function: Callable[..., Any] = function
         self.name: str = options.checked_name("name", function.__name__ if name is None else name)
         self._own = options.checked(own_options)
-        #: Its class, with the options and the default handler for which that was made.
-        self._kind: Optional[tuple[tuple[Options, Any], type[Actor[Any]]]] = None
+        #: Its class, with the options, the default handler and the default policy for which that was made.
+        self._kind: Optional[tuple[tuple[Options, Any, Any], type[Actor[Any]]]] = None
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
         #: Its :class:`Task` without options.
@@ -84,6 +84,12 @@ class Definition:
         """Its `on_failure` is only its own, because the core has other rules for the default."""
         return Options(**{**configuration.defaults(), "on_failure": None, **self._own})
 
+    def _retry(self) -> Retry:
+        """An explicit ``retry=None`` leaves out the policy of the project."""
+        own = self._own.get("retry", Retry())
+        of_project = None if own is None else configuration.defaults().get("retry")
+        return (own or Retry())._inheriting(of_project or Retry(), None)
+
     def _default_handler(self) -> Any:
         """A task with a handler of its own needs it too, so that the core marks what descends from that handler."""
         handler = None if self._own.get("on_failure", ...) is None else options.default_handler()
@@ -92,13 +98,13 @@ class Definition:
     @property
     def kind(self) -> type[Actor[Any]]:
         """The class is made on first use, because annotations may name what the module defines later."""
-        chosen = self._options(), self._default_handler()
+        chosen = self._options(), self._default_handler(), configuration.defaults().get("retry")
         if self._kind is None or self._kind[0] != chosen:
-            self._kind = chosen, self._new_kind(*chosen)
+            self._kind = chosen, self._new_kind(*chosen[:2])
         return self._kind[1]
 
     def _new_kind(self, chosen: Options, default_handler: Any) -> type[Actor[Any]]:
-        is_atomic, retry = hasattr(self.function, "_quark_is_atomic"), chosen.retry or _default_retry()
+        is_atomic, retry = hasattr(self.function, "_quark_is_atomic"), self._retry()
         run = staticmethod(self._in_last_turn() if is_atomic else self.function)
         if self.cron is not None:
             vars(run)["_quark_cron"] = self.cron
@@ -159,11 +165,6 @@ class Definition:
                 return store(view, await self.function(*values, **names))
 
         return functools.wraps(self.function)(awaited if inspect.iscoroutinefunction(self.function) else blocking)
-
-
-def _default_retry() -> Retry:
-    attempts, first, longest = _quark.task_retries()
-    return Retry(attempts=attempts, pauses=(first, longest))
 
 
 def _module_name(function: Any) -> str:

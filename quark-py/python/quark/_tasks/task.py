@@ -24,7 +24,7 @@ from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, TaskWithJobs, asked
 from . import eager, schedules, signalling
-from .current import DirectCall, context_for_start
+from .current import DirectCall, context_for_start, is_in_job
 from .definition import METHOD, Definition, defined, started
 from .handles import BlockingJobHandle, TaskHandle
 from .options import Options, default_handler
@@ -112,7 +112,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             idempotency_key: Further starts with this key add nothing, and return the handle of the first.
                 Up to 1,024 bytes.
             queue: Only workers of this queue take the job, in place of those of the task's own. Up to 255 bytes.
-            expires: The job is cancelled if its code has not begun within these seconds, or by this ``datetime``.
+            expires: The job is cancelled if its code has not begun these seconds after it is due, or by this ``datetime``.
             fairness_key: Names a tenant. Within a task and a priority, workers go round the keys with ready jobs.
                 Up to 255 bytes.
             context: Strings of up to 4 KiB that the job finds in :func:`current_job`, and that its children inherit.
@@ -300,7 +300,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         if added := context_for_start(name, id, inherits=inherits):
             terms = terms.using(name, context={**added, **terms.options.get("context", {})})
             target = target._replace(terms=terms)
-        terms.check(name, has_id=bool(id))
+        terms.check(name, has_id=bool(id), is_replayed=is_in_job())
         if started.get(name) is not definition:
             started[name] = definition
         return target
@@ -387,7 +387,7 @@ def task(function: Any = ..., /, **options: Any) -> Any:
     Args:
         name: The name under which its jobs are stored; by default that of the function, without the module.
         queue: The name by which ``quark run --queue`` selects it. Up to 255 bytes.
-        retry: By default ``Retry(attempts=5, pauses=(10, 600))``. A policy of your own replaces the pauses too.
+        retry: It inherits what it leaves out from the project's, and then from ``Retry(attempts=5, pauses=(10, 600))``.
         timeout: The job is cancelled if it has not ended this long after its first run has begun.
         keep_jobs: How long a job is remembered after its end; 72 hours by default. One that has failed or timed out
             stays until it is retried or dismissed.

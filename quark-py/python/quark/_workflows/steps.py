@@ -413,8 +413,8 @@ class Step(_Entry[_Result]):
         self._work = work
 
     def retry(self, policy: Retry) -> "Self":
-        """Replaces the policy of the task, or of the actor's class, for this step. A child has it in place of its
-        own.
+        """Sets the policy of this step. It inherits what it leaves out from that of the task or the actor's class,
+        which for a child is its own.
         """
         self._check_is_new()
         if not isinstance(policy, Retry):
@@ -617,7 +617,7 @@ class Step(_Entry[_Result]):
                 "quark.handler", runner.actor_type, raised, text, name, level.job.request, level=WARNING
             )
         is_over = isinstance(error, Unstorable) or is_final(
-            self._plan.retry or runner.retry_policy, error, runner.actor_type
+            (self._plan.retry or Retry())._inheriting(runner.retry_policy), error, runner.actor_type
         )
         return message, data, False, "never" if is_over else None, None
 

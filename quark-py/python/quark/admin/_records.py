@@ -61,7 +61,7 @@ class Schedule(NamedTuple):
     next: datetime
     #: The id of its last job, while that has not ended.
     open_job: Optional[str]
-    #: The number of times that it has left out for that job.
+    #: The number of times that have come since, and wait for that job.
     skipped: int
     #: Why it is no longer called.
     error: Optional[str]

@@ -98,7 +98,7 @@ class TaskBackend(BaseTaskBackend):
             stand_in.send_held_for(id)
             job = location.jobs().job(id)
             info, (arguments, priority) = job_info(job.info(None)), job.start_values(None)
-            decorated = given or import_string(info.id.partition(":")[0])
+            decorated = given or import_string(_definitions.path_of(info.id.partition(":")[0]))
         except (InvalidArgumentError, ImportError):
             return None
         if not isinstance(decorated, DjangoTask):

@@ -59,7 +59,7 @@ class LateTasks:
         self._seen.update(new)
         modules = []
         for name in new:
-            if not apps.get_containing_app_config(module := name.rpartition(".")[0]):
+            if not apps.get_containing_app_config(module := _definitions.path_of(name).rpartition(".")[0]):
                 continue
             try:
                 modules.append(importlib.import_module(module))

@@ -71,7 +71,7 @@ class QuarkDurability(DurabilityWithAnyModel[AgentDepsT]):
         models: Optional[Mapping[str, Model]] = None,
         name: Optional[str] = None,
     ) -> None:
-        """Without a policy, a step has the ``retry_policy`` of the job's class.
+        """A policy inherits what it leaves out from that of the job.
 
         Args:
             log: The name of a :class:`quark.Log` of the job's actor, which gets the model's answer as :class:`Chunk` while it arrives.

@@ -6,6 +6,7 @@ import re
 from pydantic_ai import exceptions
 from pydantic_ai.durable_exec import is_non_retryable, model_error_retry_after
 
+from .. import _quark
 from .._actors.refusals import StepFailed
 from .._actors.retries import Retry, RetryLater, is_final, sole_member
 from .._workflows.step_levels import current_step
@@ -26,12 +27,13 @@ class _WithoutBody(HandlerFailedError):
 class Failures:
     """The policy of one step, with what Pydantic AI knows about errors."""
 
-    def __init__(self, policy: Retry, actor_type: str) -> None:
-        self._policy, self._actor_type = policy, actor_type
+    def __init__(self, policy: Retry, of_job: Retry, actor_type: str) -> None:
+        self._policy, self._actor_type = policy._inheriting(of_job), actor_type
 
     @property
     def policy(self) -> Retry:
-        return dataclasses.replace(self._policy, never=self._is_final, only=None)
+        """Its `never` has asked the job's policy already, and so inherits none."""
+        return dataclasses.replace(self._policy, never=self._is_final, only=None)._inheriting()
 
     def heed_provider(self, error: Exception) -> None:
         """Has the next attempt wait for as long as the provider has asked."""
@@ -42,7 +44,7 @@ class Failures:
     def _is_final(self, error: BaseException) -> bool:
         error = sole_member(error.__cause__ or error) if isinstance(error, _WithoutBody) else error
         # Quark does not count the attempts that end with RetryLater, but those of a model were requests too.
-        step, attempts = current_step(), self._policy.attempts
+        step, attempts = current_step(), _quark.check_retry_policy(self._policy)
         if isinstance(error, exceptions.ModelAPIError) and step and attempts and step.attempt >= attempts:
             return True
         return _is_hopeless(error) or is_final(self._policy, error, self._actor_type)

@@ -177,7 +177,7 @@ class _AsStep(_Bound):
         """Returns the result as plain data, and whether the operation has run for it."""
         actor = current_level("QuarkDurability").actor
         runner = actor._quark_runner
-        failures, has_run = Failures(options.retry or runner.retry_policy, runner.actor_type), False
+        failures, has_run = Failures(options.retry or Retry(), runner.retry_policy, runner.actor_type), False
         known = current_rounds().of(self._agent)
         origin = {ORIGIN: found} if (found := current_names().origins.get(self._agent)) else {}
         is_approved = self._is_tool and context_of(params).tool_call_approved

@@ -19,7 +19,7 @@ impl Trial {
     }
 
     fn on(&mut self, event: Event) -> &State {
-        let (retry, now, has_used_key) = (&self.retry, self.now, self.has_used_key);
+        let (retry, now, has_used_key) = (Cow::Borrowed(&self.retry), self.now, self.has_used_key);
         let cx =
             Context { retry, give_up_after: Some(DAY), keep_keys: 3 * DAY, now, chance: 0.0, has_used_key };
         self.run.on(event, &cx);
@@ -175,7 +175,7 @@ fn a_task_either_begins_or_is_withdrawn_as_if_it_had_never_been_claimed() {
         let (retry, holder) = (Retry::new(), Holder::default());
         let now = SystemTime::UNIX_EPOCH + DAY;
         let cx = Context {
-            retry: &retry,
+            retry: Cow::Borrowed(&retry),
             give_up_after: None,
             keep_keys: DAY,
             now,

@@ -14,7 +14,6 @@ from typing import Any, Callable, Dict, List, Mapping, Sequence
 from ..._actors.base import Actor
 from ..._actors.encoding import methods_of
 from ..._actors.functions import functions_of
-from ..._runtime.logging import warn_once
 from ..._tasks.task import Task, all_tasks
 from .. import output
 from ..options import UsageError
@@ -174,11 +173,10 @@ def defined(module: ModuleType) -> List[Any]:
 
 
 def check_crons(module: ModuleType) -> None:
-    """Warns of functions that have a schedule, but are no tasks."""
+    """Refuses functions that have a schedule, but are no tasks."""
     for name, value in vars(module).items():
         if inspect.isfunction(value) and hasattr(value, "_quark_cron"):
-            text = "%s.%s has @quark.cron, but will not run; add @quark.task"
-            warn_once(f"cron of {module.__name__}.{name}", text, module.__name__, name)
+            raise _refused(f"{module.__name__}.{name} has @quark.cron, but would never run; add @quark.task below that")
 
 
 def _own(module: ModuleType) -> List[Any]:

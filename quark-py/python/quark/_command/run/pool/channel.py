@@ -26,10 +26,11 @@ class Broken(Exception):
 class _Policy(NamedTuple):
     """What the native module reads of a `Retry`, whose ``never`` pickle may be unable to name."""
 
-    attempts: Any
-    give_up_after: Any
-    pauses: Any
+    numbers: Any
     never: Optional[list[str]]
+
+    def _numbers(self) -> Any:
+        return self.numbers
 
     def _never_names(self) -> Optional[list[str]]:
         return self.never
@@ -55,7 +56,7 @@ class _Pickler(pickle.Pickler):
         if (reference := self._reference_of(value)) is not None:
             return _referred, (reference,)
         if isinstance(value, Retry):
-            return _Policy, (value.attempts, value.give_up_after, value.pauses, value._never_names())
+            return _Policy, (value._numbers(), value._never_names())
         if isinstance(value, BaseException) and "_quark_sent" in vars(value):  # Only the child may have its class.
             return received, vars(value)["_quark_sent"]
         return NotImplemented
