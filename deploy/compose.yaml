@@ -27,11 +27,10 @@ services:
 
   worker:
     <<: *quark
-    # --drain should outlast the longest task or step. An idle worker stops at once.
-    command: [python, -m, quark, run, /shop.py, --drain, "300"]
+    command: [python, -m, quark, run, /shop.py]
     deploy: {replicas: 2}
-    # At least --drain, 4 s, and the longest grace of a task.
-    stop_grace_period: 310s
+    # At least your longest task or step, and 15 s. An idle worker stops at once.
+    stop_grace_period: 3600s
 
 volumes:
   jobs:

@@ -20,14 +20,13 @@ spec:
     metadata:
       labels: {app: quark-worker}
     spec:
-      # At least --drain, 4 s, and the longest grace of a task.
-      terminationGracePeriodSeconds: 310
+      # At least your longest task or step, and 15 s. An idle worker stops at once.
+      terminationGracePeriodSeconds: 3600
       securityContext: {runAsNonRoot: true, runAsUser: 65534}
       containers:
         - name: worker
           image: registry.example.org/shop:1
-          # --drain should outlast the longest task or step. An idle worker stops at once.
-          command: [quark, run, /shop.py, --drain, "300"]
+          command: [quark, run, /shop.py]
           # Only the probes and Prometheus use it.
           ports:
             - {name: http, containerPort: 9464}

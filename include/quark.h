@@ -676,8 +676,9 @@ quark_status_t quark_config_set_task_on_failure(quark_config_t *config,
  * Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
  * started, it prints one line on standard output. If the config has a loop, its callbacks run on this thread. You keep the config.
  *
- * After a signal, running tasks get `drain_ms` (0: 10 s) to end or to reach their next step, and the result is 0. If code still runs
- * after that time and the longest grace of a task, this function ends the process instead of returning, without `atexit` functions.
+ * After a signal, running tasks get `drain_ms` (0: no limit) to end or to reach their next step, and the result is 0. If code still
+ * runs after that time and the longest grace of a task, this function ends the process and its descendants instead of returning,
+ * without `atexit` functions.
  * A second signal does so at once.
  *
  * The exit code is 1 if the worker cannot start, and when tasks that were given up hold all its slots. The log has the reason.
@@ -2479,7 +2480,7 @@ quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **sil
  * Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
  * including those for ownership, for at most `drain_ms` (0: not at all). Calls still in progress then fail
  * with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
- * later calls.
+ * later calls. Running tasks finish first. With `UINT64_MAX`, tasks and steps have no limit, and the rest has 10 s.
  *
  * Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
  * stops after the callback has returned.

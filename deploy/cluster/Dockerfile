@@ -5,4 +5,4 @@ RUN pip install --no-cache-dir /tmp/*.whl
 COPY service.py web.py /
 # A numeric user id, so that Kubernetes can check that it is not root.
 USER 65534
-CMD ["quark", "run", "/service.py", "--drain", "300"]
+CMD ["quark", "run", "/service.py"]

@@ -26,10 +26,10 @@ services:
 
   worker:
     <<: *quark
-    command: [python, -m, quark, run, /service.py, --drain, "300"]
+    command: [python, -m, quark, run, /service.py]
     deploy: {replicas: 2}
-    # More than --drain, which should outlast the longest task. A silo without running work stops at once.
-    stop_grace_period: 310s
+    # At least your longest task or step, and 15 s. A silo without running work stops at once.
+    stop_grace_period: 3600s
 
 volumes:
   states:

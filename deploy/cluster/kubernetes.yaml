@@ -69,8 +69,8 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9464"
     spec:
-      # More than --drain, which should outlast the longest task. A silo without running work stops at once.
-      terminationGracePeriodSeconds: 310
+      # At least your longest task or step, and 15 s. A silo without running work stops at once.
+      terminationGracePeriodSeconds: 3600
       securityContext: {runAsNonRoot: true, runAsUser: 65534}
       topologySpreadConstraints:
         - maxSkew: 1

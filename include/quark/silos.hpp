@@ -349,7 +349,8 @@ public:
     }
 
     /// Leaves the cluster. Answers received requests and waits for running callbacks, for at most `drain` (0: no wait).
-    Result<void> try_stop(std::chrono::milliseconds drain = std::chrono::seconds(10)) {
+    /// By default, running tasks and steps have no limit, and the rest has 10 s.
+    Result<void> try_stop(std::chrono::milliseconds drain = (std::chrono::milliseconds::max)()) {
         if (drain.count() < 0) {
             return detail::invalid("drain", std::to_string(drain.count()) + "ms", "must not be less than 0");
         }
@@ -429,7 +430,7 @@ public:
     SiloList silos() const { return try_silos().value(); }
     Health health() const { return try_health().value(); }
     Bytes metrics() const { return try_metrics().value(); }
-    void stop(std::chrono::milliseconds drain = std::chrono::seconds(10)) { try_stop(drain).value(); }
+    void stop(std::chrono::milliseconds drain = (std::chrono::milliseconds::max)()) { try_stop(drain).value(); }
 #endif
 
     /// The id; generated for a client.

@@ -91,8 +91,9 @@ async def test_a_cancellation_waits_for_the_step_with_an_undo_that_has_begun(qua
         gate("slow").set()
     async with quark_cluster.silo("b", actors=[Order, Stock], **each_store) as second:
         await quark_cluster.settle()
-        assert (await second.job(job.id).status(), runs) == ("cancelled", ["slow"] * (1 + is_killed))
-        assert await story(second) == ["take 1", "refund 9", "give back 1"]
+        assert (await second.job(job.id).status(), runs) == ("cancelled", ["slow"])
+        assert len((await second.job(job.id).info()).doubts) == is_killed
+        assert await story(second) == ["take 1", *["refund 9"] * (not is_killed), "give back 1"]
 
 
 async def test_a_cancellation_interrupts_other_steps_and_jobs_without_any(quark_cluster, shop):

@@ -53,10 +53,11 @@ def killed_step() -> None:
 
 
 @quark.task
-@quark.sqlalchemy.atomic(sessions_of("hanging_commit"))
-def hanging_commit() -> None:
+@quark.sqlalchemy.atomic(sessions_of("slow_commit"))
+def slow_commit() -> None:
     def hang(_connection) -> None:
         note("commits")
-        time.sleep(3600)
+        while "go on" not in noted():
+            time.sleep(0.01)
 
     sqlalchemy.event.listen(quark.sqlalchemy.session().connection(), "commit", hang)

@@ -31,9 +31,13 @@ def charge_once() -> None:
     quark.step("charge", charge).undo(mourn, "charge", "").blocking()
 
 
-@quark.task(if_interrupted="fail", retry=quark.Retry(attempts=1))
+@quark.task(if_interrupted="fail")
 async def mail_in_haste() -> None:
-    await quark.step("send", asyncio.sleep, 3600).timeout(0.2)
+    async def send() -> None:
+        note("sending")
+        await asyncio.sleep(3600)
+
+    await quark.step("send", send).timeout(0.2)
 
 
 @quark.task(grace=60, retry=quark.Retry(attempts=1))

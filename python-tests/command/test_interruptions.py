@@ -5,6 +5,7 @@ import contextlib
 import os
 import signal
 import sqlite3
+import subprocess
 
 import pytest
 
@@ -75,11 +76,11 @@ def test_a_step_with_a_compensation_is_not_repeated_after_a_crash_until_somebody
             assert noted() == ["charging"] * 2
 
 
-def test_the_log_says_that_the_timeout_of_a_step_is_no_interruption():
-    with worker("mailer") as one:
-        with pytest.raises(quark.JobFailed, match="TimeoutError"):
+def test_the_timeout_of_a_step_is_an_interruption():
+    with worker("mailer"):
+        with pytest.raises(quark.JobFailed, match="Interrupted: a step took longer than its timeout"):
             mailer.mail_in_haste.start().result(LIMIT)
-        one.wait_for('"send" that timed out .*if_interrupted does not cover that')
+    assert noted() == ["sending"]
 
 
 @each_pool
@@ -142,14 +143,19 @@ def test_the_ledger_of_atomic_code_has_all_rows_of_an_attempt_or_none(pool):
 
 
 @pytest.mark.one_python
-def test_the_log_names_a_job_that_a_stop_cuts_off_within_its_commit():
+@pytest.mark.parametrize("workers", ["1", "2"])
+def test_a_stop_waits_for_a_commit_beyond_its_drain_time(workers):
     import importer
 
-    with worker("importer", "--drain", "0.1") as one:
-        job = importer.hanging_commit.start()
+    with worker("importer", "--drain", "0.1", "--workers", workers) as one:
+        job = importer.slow_commit.start()
         wait_until(noted, "the commit")
         one.process.send_signal(signal.SIGTERM)
-        one.wait_for(f"hanging_commit is cut off within its commit.*{job.id}")
+        with pytest.raises(subprocess.TimeoutExpired):
+            one.process.wait(10)
+        note("go on")
+        assert one.process.wait(LIMIT) == 0
+    assert (job.status(), noted()) == ("done", ["commits", "go on"])
 
 
 def test_without_a_grace_a_thread_is_not_unwound_and_the_log_names_its_task():

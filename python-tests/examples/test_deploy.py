@@ -130,11 +130,11 @@ def test_kubernetes_accepts_the_manifests(file: str, kinds: List[str]) -> None:
 
 
 @pytest.mark.parametrize("file", ["compose.yaml", "kubernetes.yaml", "quark-worker@.service", "cluster/compose.yaml", "cluster/quark@.service"])
-def test_each_platform_waits_for_the_drain(file: str) -> None:
+def test_each_platform_waits_long_for_running_tasks(file: str) -> None:
     text = (DEPLOY / file).read_text()
-    [drain] = re.findall(r'(?m)^[^#\n]*--drain,? "?(\d+)', text)
+    assert "--drain" not in text
     [wait] = re.findall(r"(?:stop_grace_period: |terminationGracePeriodSeconds: |TimeoutStopSec=)(\d+)", text)
-    assert int(wait) >= int(drain) + 4
+    assert int(wait) >= 3600
 
 
 def test_the_pod_of_a_worker_needs_only_the_database_and_its_check_stops_code_without_the_task(postgres_url: str, cluster_name: str, tmp_path: Path) -> None:

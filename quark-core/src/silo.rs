@@ -122,6 +122,9 @@ impl Silo {
     /// handled the loss of everything. Calls that are still pending then end with `CONNECTION_LOST` if their request was
     /// sent, otherwise with `NOT_RUNNING`. Stopping twice has no effect.
     ///
+    /// Running tasks finish before that, within the same time. With [`Duration::MAX`], tasks and steps have no limit, and the rest
+    /// has 10 s.
+    ///
     /// Called from inside an async handler, it returns immediately, and the stop happens after the handler has
     /// returned.
     pub async fn stop(&self, drain: Duration) {

@@ -101,6 +101,7 @@ const ROOMS: &[&[&str]] = &[
     &["api/rust_actors"],
     &["host/actor_type"],
     &["host"],
+    &["engine/tasks/last_runs"],
     &["engine/tasks/worker", "engine/held_jobs", "engine/job_requests", "engine/inspect"],
     &["engine/dispatcher", "engine/actors/interleave", "engine/actors/key_reader"],
     &["engine/scanner + engine/handles"],

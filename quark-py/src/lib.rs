@@ -93,6 +93,8 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(silos::store_choice::other_schema_query, module)?)?;
     module.add_function(wrap_pyfunction!(silos::store_choice::unnamed_cluster, module)?)?;
     module.add_function(wrap_pyfunction!(base::async_exception::raise_in_thread, module)?)?;
+    module.add_function(wrap_pyfunction!(commands::descendants::kill_descendants, module)?)?;
+    module.add_function(wrap_pyfunction!(commands::descendants::spare_present_descendants, module)?)?;
     module.add_function(wrap_pyfunction!(base::errors::error_kinds, module)?)?;
     module.add_function(wrap_pyfunction!(base::errors::holds_secret, module)?)?;
     module.add_function(wrap_pyfunction!(actors::actor_options_and_supervisor::actor_settings, module)?)?;

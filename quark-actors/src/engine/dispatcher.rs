@@ -468,6 +468,16 @@ impl Dispatcher {
         }
     }
 
+    /// Says that the stop of the silo has no drain.
+    pub(crate) fn lift_limit_of_steps(&self) {
+        self.active.lift_limit_of_steps();
+    }
+
+    /// In a stop without a drain, waits for the running steps of the jobs that leave.
+    pub(crate) async fn outwait_steps(&self) {
+        self.active.outwait_steps().await;
+    }
+
     /// Has all queues read again, because another silo may have run their messages.
     pub(crate) fn distrust(&self) {
         self.active.outdate_all();

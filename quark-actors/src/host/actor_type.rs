@@ -24,7 +24,7 @@ use crate::engine::reminders::declared_crons::{self, DECLARE, DECLARED};
 use crate::engine::reminders::notice::REMIND;
 use crate::engine::runs::holders;
 use crate::engine::tasks::task_queues::TaskQueues;
-use crate::engine::tasks::worker;
+use crate::engine::tasks::{last_runs, worker};
 use crate::engine::wakeup::{RESUME, WAKE, Wakeup};
 use crate::engine::{held_jobs, job_requests, scanner};
 use crate::host::{Host, Hosted, LateClaims};
@@ -284,9 +284,25 @@ impl<H: Host> Handler for ActorType<H> {
         }))
     }
 
+    fn finish_code(&self, limit: Option<Instant>) -> BoxFuture<'static, ()> {
+        let (dispatcher, context) = (self.0.runner().dispatcher(), self.0.context());
+        context.task_slots().inspect(|slots| slots.close());
+        if !context.is_task() {
+            dispatcher.claimed_jobs().iter().for_each(|job| job.note_stop());
+        }
+        if limit.is_none() {
+            dispatcher.lift_limit_of_steps();
+        }
+        let caller = context.caller().filter(|caller| worker::is_first(dispatcher, caller)).cloned();
+        Box::pin(async move {
+            if let Some(caller) = caller {
+                last_runs::finish(&caller, limit).await;
+            }
+        })
+    }
+
     fn before_leaving(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let (dispatcher, context) = (self.0.runner().dispatcher().clone(), self.0.context());
-        context.task_slots().inspect(|slots| slots.close());
         // Once the last silo has left its rings, the calls of its running steps find nobody.
         let is_last = context.caller().is_some_and(|caller| {
             caller.view().ring_of_actors(context.name()).silos().all(|id| id == caller.id())
@@ -294,17 +310,21 @@ impl<H: Host> Handler for ActorType<H> {
         Box::pin(async move {
             if is_last {
                 let _ = timeout_at(deadline, dispatcher.end_steps()).await;
+                dispatcher.outwait_steps().await;
             }
         })
     }
 
-    fn grace(&self) -> Duration {
-        self.0.context().operations().attempt_policy.grace().unwrap_or_default()
+    fn limits_its_stop(&self) -> bool {
+        true
     }
 
     fn hand_over(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let directory = self.0.clone();
-        Box::pin(async move { directory.leave(deadline).await })
+        Box::pin(async move {
+            let dispatcher = directory.runner().dispatcher();
+            directory.leave(deadline, dispatcher.outwait_steps()).await;
+        })
     }
 }
 

@@ -67,7 +67,7 @@ pub use crate::engine::inspect::{Blocker, Insight, Stack};
 #[doc(hidden)]
 pub use crate::engine::runs::task_log::log_tasks;
 #[doc(hidden)]
-pub use crate::engine::tasks::worker::running_tasks;
+pub use crate::engine::tasks::{last_runs::is_committing, worker::running_tasks};
 pub use crate::persist::StoredState;
 pub use crate::persist::options::{Options, Supervisor};
 pub use crate::persist::settings::{SILENCE_TIMEOUT, SettingKind, SettingValue, Settings};

@@ -243,8 +243,11 @@ impl<H: Host> Runner for Hosted<H> {
     }
 
     fn has_last_word(&self) -> bool {
-        let jobs = self.dispatcher.claimed_jobs();
-        jobs.iter().any(|job| job.code().is_committing() || job.is_unwound_at_end() && !job.is_given_up())
+        self.dispatcher.claimed_jobs().iter().any(|job| job.is_unwound_at_end() && !job.is_given_up())
+    }
+
+    fn is_committing(&self) -> bool {
+        self.dispatcher.claimed_jobs().iter().any(|job| job.code().is_committing())
     }
 
     fn cut_off(&self) {

@@ -32,11 +32,18 @@ pub struct Occupant {
     id: Text,
     run: Weak<Delivery>,
     code: Arc<JobCode>,
+    _call: Option<Arc<()>>,
 }
 
 impl Occupant {
     pub(super) fn new(task: Text, id: Text, run: &Arc<Delivery>) -> Self {
-        Self { task, id, run: Arc::downgrade(run), code: run.code().clone() }
+        Self { task, id, run: Arc::downgrade(run), code: run.code().clone(), _call: None }
+    }
+
+    /// Says that the code is a function which runs to its end, even if its task is interrupted.
+    #[must_use]
+    pub fn of_call(self) -> Self {
+        Self { _call: Some(self.code.call_on_thread()), ..self }
     }
 
     /// Returns true if the thread hangs, and its run has ended without it.

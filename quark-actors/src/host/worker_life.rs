@@ -3,7 +3,8 @@
 //! 1. **SIGTERM and SIGINT stop the worker.** A second signal ends the process at once.
 //! 2. **A worker that can no longer work stops with an error**, so that its supervisor starts another: when code that was given up
 //!    holds all slots, and when its silo has ended.
-//! 3. **A stop ends on time.** If code still runs after the drain and the longest grace, the process ends without it.
+//! 3. **A stop with a drain ends on time.** The silo [lets its tasks finish](crate::engine::tasks::last_runs). If code still runs
+//!    after the drain and the longest grace, and commits nothing, the process ends without it, and with its descendants.
 //! 4. **A stop does not spend its drain on code that was given up.** Once no other task runs, it has only a few more seconds.
 //! 5. **Nothing else ends the process**, and a silo without a `WorkerLife` never does.
 
@@ -12,11 +13,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use quark_core::host::{self, SignalWait, StopSignals};
-use quark_core::{Caller, Error, ErrorKind, Result, SILO, Silo};
+use quark_core::{Caller, Error, ErrorKind, MAX_TIMEOUT, Result, SILO, Silo};
 use tokio::sync::Notify;
 
 use super::task_threads::TaskThreads;
 use super::worker_settings::WorkerSettings;
+use crate::engine::tasks::last_runs::is_committing;
 use crate::engine::tasks::worker::running_tasks;
 use crate::persist::task_settings::TaskSettings;
 use crate::values::task_slots::TaskSlots;
@@ -26,7 +28,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// A signal that follows the first within this time is the same one: a terminal and a wrapper may both send it.
 const ECHO: Duration = Duration::from_millis(500);
 /// The time beyond drain and grace in which a silo releases its jobs and leaves the cluster.
-const LEAVING: Duration = Duration::from_secs(5);
+const LEAVING: Duration = Duration::from_secs(8);
 /// The rest of a drain in which only code runs that was given up. It is for the last commits, and for actors.
 const SHORT_DRAIN: Duration = Duration::from_secs(3);
 /// The time that the program's code gets to return once the silo has stopped.
@@ -68,7 +70,6 @@ impl WorkerTasks {
 pub struct WorkerLife {
     shared: Arc<Shared>,
     greeting: String,
-    drain: Duration,
     _signals: StopSignals,
 }
 
@@ -77,7 +78,9 @@ struct Shared {
     /// Where the watching thread sleeps. Whoever gives it a reason to look interrupts that.
     wait: SignalWait,
     stop_is_due: Notify,
-    longest_stop: Duration,
+    drain: Duration,
+    /// The longest of any task.
+    grace: Duration,
 }
 
 #[derive(Default)]
@@ -85,6 +88,8 @@ struct State {
     /// Set from the start of the silo to the beginning of its stop.
     serving: Option<(Caller, WorkerTasks)>,
     first_signal: Option<Instant>,
+    /// Set during the stop of a silo that has started.
+    stopping: Option<Caller>,
     /// When the process ends, whatever still runs. Set from the beginning of the stop.
     deadline: Option<Instant>,
     failure: Option<Error>,
@@ -105,18 +110,19 @@ impl WorkerLife {
         let queues = if settings.queues.is_empty() { "all".to_owned() } else { settings.queues.join(", ") };
         let greeting =
             format!("running {}; queues: {queues}; slots: {}", names.join(", "), settings.max_tasks);
-        let longest_stop = settings.drain + grace.unwrap_or_default() + LEAVING;
+        let (drain, grace) = (settings.drain, grace.unwrap_or_default());
+        host::spare_present_descendants();
         let signals = StopSignals::catch()?;
         let (state, wait) = (Mutex::default(), signals.wait());
-        let shared = Arc::new(Shared { state, wait, stop_is_due: Notify::new(), longest_stop });
-        let life = Self { shared: shared.clone(), greeting, drain: settings.drain, _signals: signals };
+        let shared = Arc::new(Shared { state, wait, stop_is_due: Notify::new(), drain, grace });
+        let life = Self { shared: shared.clone(), greeting, _signals: signals };
         host::start_thread("quark-worker", move || shared.watch())?;
         Ok(life)
     }
 
     /// Takes the silo once it has started. The future stops it when that is due, and must run on its runtime.
     pub fn serve(&self, silo: Arc<Silo>, tasks: WorkerTasks) -> impl Future<Output = ()> + Send + use<> {
-        let (shared, drain, threads) = (self.shared.clone(), self.drain, tasks.threads.clone());
+        let (shared, drain, threads) = (self.shared.clone(), self.shared.drain, tasks.threads.clone());
         shared.state().serving = Some((silo.caller().clone(), tasks));
         shared.wait.interrupt();
         let _ = writeln!(std::io::stdout(), "{}", self.greeting);
@@ -142,9 +148,12 @@ impl WorkerLife {
                 () = silo.stop(drain) => {}
                 () = shortened => {}
             }
+            if threads.outlive_a_task() {
+                host::kill_descendants();
+            }
             // Not left to the caller, whose thread may hang in a task of an event loop.
             let mut state = shared.state();
-            (state.deadline, state.serving) = (Some(Instant::now() + LAST_WAIT), None);
+            (state.deadline, state.serving, state.stopping) = (Some(Instant::now() + LAST_WAIT), None, None);
         }
     }
 
@@ -200,6 +209,9 @@ impl Shared {
                 state.failure = Some(Error::new(ErrorKind::Overloaded, problem));
                 self.begin_stop(&mut state);
             }
+            if state.stopping.as_ref().is_some_and(is_committing) {
+                state.deadline = state.deadline.max(Some(now + self.grace + LEAVING));
+            }
             if state.deadline.is_some_and(|deadline| deadline <= now) {
                 tracing::warn!(target: SILO, "code still runs after the stop, and ends with the process");
                 host::end_process(WorkerLife::exit_code(state.failure.take().map_or(Ok(()), Err)).into());
@@ -208,9 +220,13 @@ impl Shared {
     }
 
     fn begin_stop(&self, state: &mut State) {
-        state.deadline.get_or_insert_with(|| Instant::now() + self.longest_stop);
-        if let Some((_, tasks)) = state.serving.take() {
+        // A worker that has not started, or can no longer work, has no task to wait for.
+        let has_tasks = state.serving.is_some() && state.failure.is_none();
+        let drain = self.drain.min(if has_tasks { MAX_TIMEOUT } else { host::USUAL_DRAIN });
+        state.deadline.get_or_insert_with(|| Instant::now() + drain + self.grace + LEAVING);
+        if let Some((caller, tasks)) = state.serving.take() {
             tasks.slots.close();
+            state.stopping = Some(caller);
         }
         self.stop_is_due.notify_one();
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quark_core::{Error, ErrorKind, MAX_TIMEOUT, Result, variable_text};
+use quark_core::{Error, ErrorKind, Result, variable_text};
 
 use crate::persist::task_settings::TaskSettings;
 use crate::values::task_slots::TaskSlots;
@@ -14,13 +14,13 @@ pub struct WorkerSettings {
     pub queues: Vec<String>,
     /// The number of jobs that run at once.
     pub max_tasks: usize,
-    /// How long a stop waits for running tasks.
+    /// How long a stop waits for running tasks; [`Duration::MAX`] for no limit.
     pub drain: Duration,
 }
 
 impl Default for WorkerSettings {
     fn default() -> Self {
-        Self { queues: Vec::new(), max_tasks: TaskSlots::DEFAULT, drain: Duration::from_secs(10) }
+        Self { queues: Vec::new(), max_tasks: TaskSlots::DEFAULT, drain: Duration::MAX }
     }
 }
 
@@ -43,7 +43,6 @@ impl WorkerSettings {
             let problem = "must be a number of seconds, 0 or more";
             self.drain = time.ok_or_else(|| Error::invalid("QUARK_DRAIN", &text, problem))?;
         }
-        self.drain = self.drain.min(MAX_TIMEOUT);
         Ok(self)
     }
 

@@ -84,7 +84,8 @@ impl fmt::Debug for CallGate {
 
 impl MethodRun {
     pub(crate) fn new(turn: u64) -> Arc<Self> {
-        let (has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder, gate) = Default::default();
+        let (has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder, gate) =
+            Default::default();
         Arc::new(Self { turn, has_ended, keyed_calls, has_stored_key, is_task, cancellation, recorder, gate })
     }
 

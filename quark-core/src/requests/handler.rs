@@ -19,6 +19,13 @@ pub trait Handler: Send + Sync + 'static {
     /// Called with the silo's runtime when the silo starts.
     fn start(&self, _runtime: &Handle) {}
 
+    /// Called first in a stop. The silo serves as before until all handlers have let their running code finish. `limit` is the end of
+    /// the drain, if that has one. Not a stable interface.
+    #[doc(hidden)]
+    fn finish_code(&self, _limit: Option<Instant>) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Called when the silo is about to leave, and still serves as before. Not a stable interface.
     #[doc(hidden)]
     fn before_leaving(&self, _deadline: Instant) -> BoxFuture<'static, ()> {
@@ -31,10 +38,10 @@ pub trait Handler: Send + Sync + 'static {
         Box::pin(std::future::ready(()))
     }
 
-    /// Returns the time by which [`hand_over`](Self::hand_over) may outlast its deadline. Not a stable interface.
+    /// Returns true if the handler decides itself by how much it outlasts the deadlines of a stop. Not a stable interface.
     #[doc(hidden)]
-    fn grace(&self) -> std::time::Duration {
-        std::time::Duration::ZERO
+    fn limits_its_stop(&self) -> bool {
+        false
     }
 
     /// Adds the handler's actor metrics to a snapshot of the silo's metrics.

@@ -1,15 +1,20 @@
 //! The graceful stop of a silo or client: the order of its steps and their time limits.
+//!
+//! 1. **Running code finishes first**, while the silo serves as before. Only a drain limits that.
+//! 2. **All else always has a limit**, because a stream or a call may never end: the rest of the drain, or else [`USUAL_DRAIN`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::membership::Membership;
 use crate::requests::handler::BoxFuture;
 use crate::requests::inherited_context;
 use crate::routing::router::Router;
 use crate::silo_info::SiloStatus;
 use crate::telemetry::SILO;
+use crate::types::argument_checks::{MAX_TIMEOUT, USUAL_DRAIN};
 
 pub(super) async fn stop(router: Arc<Router>, drain: Duration) {
     if !router.engine().is_running() {
@@ -33,14 +38,42 @@ fn leaving(router: Arc<Router>, drain: Duration) -> BoxFuture<'static, ()> {
 /// Time after which a stop logs that it is still waiting for handlers.
 const WARN_AFTER: Duration = Duration::from_secs(1);
 
+/// The time that a stop has to leave the cluster when running code has used up its drain.
+const SHORTEST_REST: Duration = Duration::from_secs(3);
+
+/// Once that takes long, the silo says that it drains, so that the others know that it takes nothing new.
+async fn finish_code(router: &Router, limit: Option<Instant>) {
+    let announce = async {
+        tokio::time::sleep(WARN_AFTER).await;
+        let _ = router.change(Membership::drain).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        () = router.inbox().finish_code(limit) => {}
+        () = announce => {}
+    }
+}
+
 async fn leave(router: Arc<Router>, drain: Duration) {
     let engine = router.engine();
-    let deadline = Instant::now() + drain.min(crate::types::argument_checks::MAX_TIMEOUT);
     let id = engine.local();
+    let limit = (drain <= MAX_TIMEOUT).then(|| Instant::now() + drain);
+    finish_code(&router, limit).await;
+    let deadline = match limit {
+        Some(limit) => limit.max(Instant::now() + drain.min(SHORTEST_REST)),
+        None => Instant::now() + USUAL_DRAIN,
+    };
     // A fifth of the time is left for the rest.
     let leave_at = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
     let _ = tokio::time::timeout_at(leave_at, router.until_no_request_is_held()).await;
     router.inbox().before_leaving(leave_at).await;
+    // The steps of actors' jobs may have taken that time, here and in the hand-over.
+    let renewed = |deadline: Instant| match limit {
+        Some(_) => deadline,
+        None => deadline.max(Instant::now() + SHORTEST_REST),
+    };
+    let deadline = renewed(deadline);
     router.set_leaving();
     tracing::info!(target: SILO, silo = %id, "leaving");
     // Announced first, so that other silos send new requests to the new owners.
@@ -52,6 +85,7 @@ async fn leave(router: Arc<Router>, drain: Duration) {
     // Comes before `engine.drain`, which asks peers to send no new requests: other silos request hand-overs until this
     // silo has no actors left.
     router.inbox().hand_over(deadline).await;
+    let deadline = renewed(deadline);
     engine.drain(deadline).await;
     let mut poll = tokio::time::interval(Duration::from_millis(2));
     let mut warn_at = Some(Instant::now() + WARN_AFTER);

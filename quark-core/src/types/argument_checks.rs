@@ -8,6 +8,9 @@ use crate::types::error::{Error, Result};
 /// overflow.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(366 * 24 * 3600);
 
+/// The time that a stop without a limit has for all but tasks and steps. Not a stable interface.
+pub const USUAL_DRAIN: Duration = Duration::from_secs(10);
+
 /// # Errors
 /// `INVALID_ARGUMENT` naming `argument`.
 pub(crate) fn check_range(argument: &str, value: usize, min: usize, max: usize) -> Result<()> {

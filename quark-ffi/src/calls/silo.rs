@@ -72,7 +72,7 @@ impl quark_silo_t {
 /// Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
 /// including those for ownership, for at most `drain_ms` (0: not at all). Calls still in progress then fail
 /// with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
-/// later calls.
+/// later calls. Running tasks finish first. With `UINT64_MAX`, tasks and steps have no limit, and the rest has 10 s.
 ///
 /// Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
 /// stops after the callback has returned.

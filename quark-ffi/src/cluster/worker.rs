@@ -17,8 +17,9 @@ use crate::settings::config::{duration, quark_config_t};
 /// Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
 /// started, it prints one line on standard output. If the config has a loop, its callbacks run on this thread. You keep the config.
 ///
-/// After a signal, running tasks get `drain_ms` (0: 10 s) to end or to reach their next step, and the result is 0. If code still runs
-/// after that time and the longest grace of a task, this function ends the process instead of returning, without `atexit` functions.
+/// After a signal, running tasks get `drain_ms` (0: no limit) to end or to reach their next step, and the result is 0. If code still
+/// runs after that time and the longest grace of a task, this function ends the process and its descendants instead of returning,
+/// without `atexit` functions.
 /// A second signal does so at once.
 ///
 /// The exit code is 1 if the worker cannot start, and when tasks that were given up hold all its slots. The log has the reason.

@@ -69,7 +69,9 @@ class Cluster:
         prevents that.
         """
         from ._silo.asyncio_api import Silo
+        from ._silo.base import LIMITED_DRAIN
 
+        options.setdefault("drain", LIMITED_DRAIN)
         if options.get("actors") or options.get("tasks"):
             options.setdefault("storage", self.url)
         return Silo(silo_id, membership=self.url, **options)

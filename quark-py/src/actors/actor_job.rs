@@ -315,7 +315,8 @@ impl Job {
         self.is_on_thread.store(true, Ordering::Relaxed);
         self.with(|job| {
             job.set_running(false);
-            job.host().call_on_thread(function, self.interleaved, self.is_job, job.occupant());
+            let occupant = job.occupant().map(quark_actors::host::Occupant::of_call);
+            job.host().call_on_thread(function, self.interleaved, self.is_job, occupant);
         });
     }
 

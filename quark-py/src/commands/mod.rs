@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod certs;
 pub(crate) mod check;
+pub(crate) mod descendants;
 pub(crate) mod messages_command;
 pub(crate) mod state_command;
 pub(crate) mod state_import;

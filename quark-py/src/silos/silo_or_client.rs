@@ -58,6 +58,10 @@ impl RunningNode {
     }
 }
 
+fn drain_of(drain: &Bound<'_, PyAny>, has_limit: bool) -> PyResult<Duration> {
+    if has_limit { args::duration("drain", drain) } else { Ok(Duration::MAX) }
+}
+
 /// A silo or a client.
 #[pyclass(frozen, weakref, extends = Caller)]
 pub(crate) struct SiloOrClient {
@@ -276,9 +280,10 @@ impl SiloOrClient {
         py: Python<'py>,
         bridge: Option<&Bound<'py, Bridge>>,
         drain: &Bound<'py, PyAny>,
+        has_limit: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         interpreter_state::check_fork().or_raise(py)?;
-        let drain = args::duration("drain", drain)?;
+        let drain = drain_of(drain, has_limit)?;
         // Handlers do not run while the interpreter exits, so waiting for them is pointless.
         let drain = if interpreter_state::is_exiting() { Duration::ZERO } else { drain };
         let running = self.running.lock().expect("no panic while locked").take();
@@ -295,9 +300,9 @@ impl SiloOrClient {
     }
 
     /// Stops in the background. Used inside handlers, where `stop` would wait for the handler that called it.
-    fn stop_soon(&self, py: Python<'_>, drain: &Bound<'_, PyAny>) -> PyResult<()> {
+    fn stop_soon(&self, py: Python<'_>, drain: &Bound<'_, PyAny>, has_limit: bool) -> PyResult<()> {
         interpreter_state::check_fork().or_raise(py)?;
-        let drain = args::duration("drain", drain)?;
+        let drain = drain_of(drain, has_limit)?;
         let Some(running) = self.running.lock().expect("no panic while locked").take() else { return Ok(()) };
         let stopping = self.stopping.clone();
         host::handle().or_raise(py)?.spawn(async move {
@@ -356,6 +361,12 @@ impl SiloOrClient {
     /// Returns the names of the tasks that run, each with their number.
     fn running_tasks(&self, py: Python<'_>) -> Vec<(String, usize)> {
         self.running(py).map(|running| running_tasks(running.caller())).unwrap_or_default()
+    }
+
+    /// True while a task waits for the answer to its COMMIT, also during the stop.
+    #[getter]
+    fn is_committing(&self, py: Python<'_>) -> bool {
+        self.caller.started(py).is_ok_and(|caller| quark_actors::host::is_committing(&caller))
     }
 
     /// True if a thread still runs a task that was cancelled.

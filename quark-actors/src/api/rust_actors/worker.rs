@@ -68,7 +68,7 @@ impl Worker {
         self
     }
 
-    /// Sets how long a stop waits for running tasks, as `QUARK_DRAIN` does. Default 10 s.
+    /// Sets how long a stop waits for running tasks, as `QUARK_DRAIN` does. By default, it waits until they have finished.
     pub fn drain(mut self, time: Duration) -> Self {
         self.settings.drain = time;
         self
@@ -92,9 +92,10 @@ impl Worker {
         Self { extend: Box::new(|silo| add(earlier(silo))), ..self }
     }
 
-    /// Runs the tasks on a runtime of their own until SIGTERM or SIGINT, and then drains. Tasks may block their threads.
+    /// Runs the tasks on a runtime of their own until SIGTERM or SIGINT, and then lets them finish. Tasks may block their threads.
     ///
-    /// If code still runs after the drain, this ends the process instead of returning. It fails if the worker cannot start, and
+    /// If code still runs after a [drain](Self::drain), this ends the process and its descendants instead of returning.
+    /// It fails if the worker cannot start, and
     /// when code that was given up holds all slots. Without a `tracing` subscriber, warnings and errors go to standard error.
     #[must_use = "return it from `main`"]
     pub fn run(self) -> ExitCode {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use foldhash::HashSet;
 use quark_core::Text;
@@ -10,7 +11,7 @@ use tokio::sync::watch;
 
 use super::crashes::Crashes;
 use super::rounds::Kind;
-use crate::rules::runs::code::StopReason;
+use crate::rules::runs::code::{SLOW_END, StopReason};
 use crate::rules::runs::{Delivery, Event, Reading};
 use crate::rules::workflows::Journal;
 use tokio::time::Instant;
@@ -21,6 +22,7 @@ pub(crate) struct ActiveRounds {
     /// The actors whose commit under way drops jobs.
     cancelling: watch::Sender<BTreeSet<Text>>,
     are_jobs_closed: AtomicBool,
+    have_steps_no_limit: AtomicBool,
     /// When work has last had to wait for other suspects of a crash.
     suspect_waited: Mutex<Option<Instant>>,
     crashes: Crashes,
@@ -128,6 +130,29 @@ impl ActiveRounds {
     /// Returns true while a job that leaves has a step or a thread that runs.
     pub(crate) fn has_steps(&self) -> bool {
         self.lock().values().any(|round| round.job.as_ref().is_some_and(|job| !job.is_cancelled()))
+    }
+
+    pub(crate) fn lift_limit_of_steps(&self) {
+        self.have_steps_no_limit.store(true, Ordering::Release);
+    }
+
+    /// If steps have no limit, waits for the jobs that leave once theirs are stored.
+    pub(crate) async fn outwait_steps(&self) {
+        let is_in_step = |job: &Arc<Delivery>| {
+            !job.is_stopped()
+                && job.journal().is_some_and(|journal| journal.is_used() && journal.is_leaving())
+        };
+        let mut warn_at = Instant::now() + SLOW_END;
+        while self.have_steps_no_limit.load(Ordering::Acquire)
+            && let Some(job) = self.jobs().into_iter().find(is_in_step)
+        {
+            if warn_at <= Instant::now() {
+                warn_at += Duration::from_secs(60);
+                let id = job.stored_job().id();
+                tracing::warn!(target: quark_core::HANDLER, "stopping; still waiting for a step of the job {id}");
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     /// Outdates what a round has read. Returns its job.

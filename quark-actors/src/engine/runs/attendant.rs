@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::journal_store::JournalStore;
@@ -51,7 +51,7 @@ impl Attendant<'_> {
     }
 
     /// Waits until the method has ended, or is given up. `permit` is that of a suspect.
-    pub(crate) async fn attend(&self, permit: Option<OwnedSemaphorePermit>) {
+    pub(crate) async fn attend(&self, permit: Option<suspects::Permit>) {
         let (job, acquitted, supervisor) = (self.job(), Notify::new(), Supervisor::new(self.store));
         let rests = Rests::new(self.store, self.link, self.make_room, &acquitted);
         let row_updates = RowUpdates::new(self.store, self.link);

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use quark_core::host::{self, Activity, ActorWork};
 use quark_core::{Caller, Envelope, Error, Request, Result};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::active_rounds::ActiveRounds;
@@ -15,7 +15,7 @@ use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::strangers::Strangers;
 use super::successors;
-use super::suspects::{LATE, Suspects};
+use super::suspects::{LATE, Permit, Suspects};
 use super::task_log::TaskLog;
 use super::waiters::Waiters;
 use crate::base::clock::Alarm;
@@ -38,6 +38,7 @@ use crate::rules::runs::{
 use crate::rules::workflows::{Entries, JOB, Journal};
 use crate::storage::ActorKey;
 use crate::storage::queues::MessageId;
+use crate::values::task_slots::TaskSlots;
 
 /// Works for one actor, during one round.
 pub(crate) struct Courier<'a> {
@@ -83,7 +84,7 @@ impl Arrival {
 /// A run that has begun, with its right to do so if it is a suspect.
 pub(crate) struct Begun {
     delivery: Arc<Delivery>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 }
 
 impl Begun {
@@ -144,16 +145,28 @@ impl Courier<'_> {
             permit = host::silo_data::<Suspects>(self.caller)
                 .admit(run.history().crashes, is_job)
                 .await
-                .inspect_err(|_| self.active.note_waiting_suspect())?;
+                .inspect_err(|_| self.active.note_waiting_suspect())?
+                .map(Permit::from);
+            let slots =
+                self.context.task_slots().filter(|_| is_job && Permit::needs_all_slots(run.history()));
+            run.set_company(slots.is_some());
             let (rows, claimed) = work.claimed(run.history());
-            let is_claimed = match (arrival, claimed.job()) {
+            let mut is_claimed = match (arrival, claimed.job()) {
                 _ if self.reading.is_outdated() => false,
                 (Arrival::New(new), Some(job)) if Box::pin(new.store(self.link, job)).await? => true,
                 (Arrival::New(_), _) => return Ok(None),
                 (Arrival::InTime | Arrival::Late, _) => self.commit(rows).await?,
             };
-            run.on(if is_claimed { Event::Recorded } else { Event::Superseded }, &cx);
             work = claimed;
+            // Under its claim, so that only one worker empties its slots for it.
+            if let Some((permit, slots)) = permit.as_mut().zip(slots).filter(|_| is_claimed)
+                && Box::pin(permit.take_other_slots(slots)).await
+            {
+                run.set_company(false);
+                let (rows, claimed) = work.claimed(run.history());
+                (is_claimed, work) = (self.commit(rows).await?, claimed);
+            }
+            run.on(if is_claimed { Event::Recorded } else { Event::Superseded }, &cx);
         }
         let delivery = Delivery::new(self.context.clone(), work, run, self.reading.clone(), journal);
         if let Some(store) = JournalStore::of(&delivery) {
@@ -170,6 +183,7 @@ impl Courier<'_> {
             } else if store.journal().is_wound_down() {
                 delivery.revoke();
             } else if store.journal().is_paused()
+                || self.context.task_slots().is_some_and(TaskSlots::is_closed)
                 || KnownOrders::of(self.caller).is_paused(self.context.name()) == Some(true)
             {
                 delivery.cancel(StopReason::Left);

@@ -28,6 +28,9 @@ impl Crashes {
 
     /// Takes a job that still has the claim of the crashed worker.
     pub(crate) fn add(&self, job: &StoredJob) {
+        if job.history().claim.as_ref().is_some_and(|holder| holder.is_stopping) {
+            return;
+        }
         let (mut all, worker) = (self.lock(), job.row().state.holder.to_string());
         all.truncate(MAX_KEPT - 1);
         all.push_front(Crash { found: Instant::now(), worker, job: job.id().to_string() });

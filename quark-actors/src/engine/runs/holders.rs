@@ -57,7 +57,7 @@ pub(crate) fn own_start(caller: &Caller) -> u64 {
 /// Returns this silo as a holder.
 pub(crate) fn own(caller: &Caller) -> Holder {
     let incarnation = caller.view().silo(caller.id().as_str()).map_or(0, |silo| silo.incarnation);
-    Holder { silo: caller.id().to_string(), incarnation, start: own_start(caller) }
+    Holder { silo: caller.id().to_string(), incarnation, start: own_start(caller), ..Holder::default() }
 }
 
 async fn ask(caller: &Caller, silo: SiloId, actor: &ActorKey, is_job: bool) -> Result<Option<Answer>> {

@@ -1,6 +1,7 @@
 //! Keeps the row of a running job up to date for those who look at it: its progress, its traceback, and a long wait in memory.
 //!
 //! 1. **A write follows a second after the change that asks for it.** So a job causes at most one a second, and a short job none.
+//!    Only the note that its silo stops is written at once, because a kill may follow.
 //! 2. **The job never waits for a write, and no failure of one ends it.** The end of its run stores the same.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,11 +20,12 @@ pub(super) struct RowUpdates<'a> {
     store: &'a JournalStore,
     link: &'a StoreLink,
     is_in_long_rest: AtomicBool,
+    has_noted_stop: AtomicBool,
 }
 
 impl<'a> RowUpdates<'a> {
     pub(super) fn new(store: &'a JournalStore, link: &'a StoreLink) -> Self {
-        Self { store, link, is_in_long_rest: AtomicBool::new(false) }
+        Self { store, link, is_in_long_rest: AtomicBool::new(false), has_noted_stop: AtomicBool::new(false) }
     }
 
     /// Never returns.
@@ -59,8 +61,11 @@ impl<'a> RowUpdates<'a> {
     }
 
     async fn write_soon(&self) {
-        sleep(haste::pause(INTERVAL)).await;
         let (job, journal) = (self.store.job(), self.store.journal());
+        let is_stopping = |run: &Run| run.history().claim.as_ref().is_some_and(|holder| holder.is_stopping);
+        if !job.read(is_stopping) || self.has_noted_stop.swap(true, Ordering::Relaxed) {
+            sleep(haste::pause(INTERVAL)).await;
+        }
         let history = |run: &Run| {
             (*run.state() == State::Running && !run.is_finishing()).then(|| run.history().clone())
         };

@@ -1,7 +1,8 @@
 //! Reminders, messages and jobs that may be what kills their silo.
 //!
 //! A crash takes all running reminders with it. So a reminder that was running in two crashes runs alone among such suspects, and
-//! only then do further crashes count against it.
+//! only then do further crashes count against it. A task whose next crash would be its last takes all slots of its worker, so that no other
+//! task can cause that one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use std::time::Duration;
 use quark_core::{Caller, Error, ErrorKind, Result, host};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::rules::runs::MAX_CRASHES;
+use crate::rules::runs::{History, MAX_CRASHES};
+use crate::values::task_slots::TaskSlots;
 
 /// Work that is overdue by more than this may have been running in a silo that then died.
 pub(crate) const LATE: Duration = Duration::from_secs(2);
@@ -23,6 +25,43 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// of a neighbour, so the run whose crash would be its last gets the most. They are limited because a job may never end.
 const PROBATION: [u32; (MAX_CRASHES - SUSPECT_FROM) as usize] = [1, 15, 24 * 60];
 const MINUTE: Duration = Duration::from_secs(60);
+/// How long a task waits for the other slots. Those that outlast this become suspects too if it crashes beside them.
+const PATIENCE_FOR_SLOTS: Duration = Duration::from_secs(15 * 60);
+
+/// What a suspect keeps from others while it runs.
+pub(crate) struct Permit {
+    _of_suspect: OwnedSemaphorePermit,
+    other_slots: Option<OwnedSemaphorePermit>,
+}
+
+impl Permit {
+    /// Returns true if the next crash of a silo would give the work up. A process of the pool has nothing beside it anyway.
+    pub(super) fn needs_all_slots(history: &History) -> bool {
+        history.crashes == MAX_CRASHES - 1 && history.crashed_silos().next().is_some()
+    }
+
+    /// Takes the slots beside the suspect's own as they become free. Returns false if that takes long, or the worker stops.
+    pub(super) async fn take_other_slots(&mut self, slots: &TaskSlots) -> bool {
+        let others = u32::try_from(slots.count() - 1).unwrap_or(u32::MAX);
+        let stop = async {
+            while !slots.is_closed() {
+                tokio::time::sleep(HEAD_START).await;
+            }
+        };
+        self.other_slots = tokio::select! {
+            biased;
+            taken = slots.semaphore().acquire_many_owned(others) => taken.ok(),
+            _ = tokio::time::timeout(PATIENCE_FOR_SLOTS, stop) => None,
+        };
+        self.other_slots.is_some()
+    }
+}
+
+impl From<OwnedSemaphorePermit> for Permit {
+    fn from(permit: OwnedSemaphorePermit) -> Self {
+        Self { _of_suspect: permit, other_slots: None }
+    }
+}
 
 /// The right of one suspect of a silo to run.
 pub(crate) struct Suspects(Arc<Semaphore>);

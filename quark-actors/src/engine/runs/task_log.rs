@@ -12,7 +12,7 @@ use crate::rules::runs::{Delivery, Ending, MAX_CRASHES, Run};
 use crate::values::letter::without_middle;
 use crate::values::step_failed::exception_first;
 
-const TASK: &str = "quark::task";
+pub(crate) const TASK: &str = "quark::task";
 /// The most bytes of an error in a line.
 const MAX_ERROR: usize = 2_000;
 
@@ -85,12 +85,10 @@ impl<'a> TaskLog<'a> {
         self.warn(&format!("{}; it is given up after its grace, and {effect}", self.stop(hang)));
     }
 
-    /// Names a task that a stop cuts off within a commit, or without a grace.
+    /// Names a task that a stop cuts off without a grace.
     pub(crate) fn cut_off(&self) {
         let has_grace = self.run.context().operations().attempt_policy.grace().is_some();
-        if self.run.code().is_committing() {
-            self.warn("is cut off within its commit; if the store is in another database, it may write its rows twice");
-        } else if !has_grace && self.run.has_begun() && !self.run.is_given_up() {
+        if !has_grace && self.run.has_begun() && !self.run.is_given_up() {
             self.warn(
                 "is cut off at the end of the drain time; give it more time with --drain, or time to clean up with a grace",
             );
@@ -127,12 +125,7 @@ impl<'a> TaskLog<'a> {
     }
 
     pub(crate) fn step_timed_out(&self, step: &str, limit: Duration) {
-        let hint = if self.must_not_repeat() {
-            "; if_interrupted does not cover that, so only its retry policy keeps it from running again"
-        } else {
-            ""
-        };
-        self.warn(&format!("has a step {step:?} that timed out after {}{hint}", time(limit)));
+        self.warn(&format!("has a step {step:?} that timed out after {}", time(limit)));
     }
 
     /// Takes the ending of a run before it is stored.

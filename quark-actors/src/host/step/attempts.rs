@@ -12,6 +12,7 @@ use super::past::Misfit;
 use super::{Next, Report, Round, Shared};
 use crate::engine::runs::task_log::TaskLog;
 use crate::host::step_plan::StepKind;
+use crate::rules::jobs::verdicts::stop_reason;
 use crate::rules::runs::code::{Fate, Lateness, StepAttempt, StopReason};
 use crate::rules::runs::{Ending, Event, Interruption, Run, RunContext, run_context};
 use crate::rules::workflows::{Activity, Entry, EntryKind};
@@ -53,6 +54,11 @@ impl Shared {
             return Ok(None);
         }
         self.check_races().await?;
+        if self.was_interrupted_and_cancelled() {
+            let cause = "it was interrupted, and its job is cancelled, so its outcome is unknown";
+            self.end_with(Err(self.failed(&cause.into()))).await?;
+            return Ok(None);
+        }
         if self.plan.has_undo && !self.is_promised() {
             self.store(self.beginning(true), Vec::new()).await?;
             // The answer to that commit may have brought the event of another branch.
@@ -86,6 +92,17 @@ impl Shared {
         }
         self.check_may_run().await?;
         self.check_races().await
+    }
+
+    /// Such a function may be what has ended its worker, and a cancellation is how an operator stops that.
+    fn was_interrupted_and_cancelled(&self) -> bool {
+        self.plan.kind == StepKind::Function
+            && self.plan.has_undo
+            && self.job().read(Run::follows_interruption)
+            && self.journal().verdict().is_some_and(|verdict| {
+                stop_reason(&verdict) == StopReason::Cancelled && verdict.kind() == ErrorKind::Cancelled
+            })
+            && self.is_promised()
     }
 
     /// Within a race, each attempt is stored, because a loser finishes the one that has begun, and gets no other.
@@ -210,6 +227,13 @@ impl Shared {
             }
             Report::TimedOut => {
                 TaskLog::of(self.job()).inspect(|log| log.step_timed_out(&self.path.to_string(), limit));
+                if kind == StepKind::Function
+                    && self.job().context().operations().attempt_policy.fails_if_interrupted()
+                {
+                    self.job().report(Event::Interrupted(Interruption::StepTimeout));
+                    self.job().leave();
+                    return self.go_on().await;
+                }
                 let message =
                     format!("TimeoutError: the attempt took longer than timeout={}", limit.as_secs_f64());
                 Error::new(ErrorKind::Timeout, message)

@@ -536,8 +536,7 @@ impl Delivery {
                 .set_call_stopper(move || stop(cancelled_error(&method).with_delivered(Delivered::No)));
             let (run, method) = (Arc::downgrade(journal), request.envelope().method_name.clone());
             host::set_call_gate(request, move || {
-                (!run.upgrade()?.admit_call())
-                    .then(|| cancelled_error(&method).with_delivered(Delivered::No))
+                (!run.upgrade()?.admit_call()).then(|| cancelled_error(&method).with_delivered(Delivered::No))
             });
             self.tell_host_again();
             journal.count_calls(Box::new(host::call_counter(request)));
@@ -783,7 +782,13 @@ impl Delivery {
         }
     }
 
-    /// The same for an operator's pause, which interrupts no job without steps.
+    /// Has its claim say that the silo stops.
+    pub(crate) fn note_stop(&self) {
+        self.report(Event::StopBegins);
+        self.reports().outdate_row();
+    }
+
+    /// The same as a hand-over for an operator's pause, which interrupts no job without steps.
     pub(crate) fn set_paused(&self, reason: Departure, is_paused: bool) {
         if !is_paused {
             self.journal.iter().for_each(|journal| journal.lift(reason));
@@ -984,8 +989,8 @@ impl Delivery {
     /// Begins the grace that follows the time for a stop. A thread learns of that only if it [asks](Self::should_stop), so its work
     /// counts if it ends in time without.
     pub(crate) fn end_drain(&self) {
-        if self.can_be_interrupted.load(Ordering::SeqCst) || self.code().is_in_process() || !self.has_begun()
-        {
+        let can_stop = self.can_be_interrupted.load(Ordering::SeqCst) && !self.code().has_call_on_thread();
+        if can_stop || self.code().is_in_process() || !self.has_begun() {
             self.cancel(StopReason::EndOfDrain);
         } else {
             self.code().tell(StopReason::EndOfDrain);

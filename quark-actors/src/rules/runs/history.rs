@@ -180,12 +180,12 @@ impl History {
         UNSURE_REST.saturating_mul(2_u32.saturating_pow(self.unsure_suspensions))
     }
 
-    /// Removes the claim, and returns it. If its holder has ended, that counts as a crash.
+    /// Removes the claim, and returns it. If its holder has ended, that counts as a crash, unless the claim says otherwise.
     pub(crate) fn drop_claim(&mut self, has_crashed: bool) -> Option<Holder> {
         let claim = self.claim.take();
-        if let Some(dead) = claim.as_ref().filter(|_| has_crashed) {
+        if let Some(dead) = claim.as_ref().filter(|holder| has_crashed && !holder.is_stopping) {
             self.add_attempt(&CRASH.join(&dead.silo).into());
-            self.crashes += 1;
+            self.crashes += u32::from(!dead.has_company);
         }
         claim
     }
@@ -199,8 +199,13 @@ impl History {
 
     /// The same for a job, whose code may have run under that claim.
     pub(crate) fn drop_claim_of_job(&mut self, has_crashed: bool) -> Option<Holder> {
-        let how = if has_crashed { Interruption::Crash } else { Interruption::LostClaim };
-        self.drop_claim(has_crashed).inspect(|_| self.interrupt(how))
+        self.drop_claim(has_crashed).inspect(|holder| {
+            self.interrupt(match has_crashed {
+                true if holder.is_stopping => Interruption::Stop,
+                true => Interruption::Crash,
+                false => Interruption::LostClaim,
+            });
+        })
     }
 
     pub(crate) fn interrupt(&mut self, how: Interruption) {
@@ -272,4 +277,10 @@ pub(crate) struct Holder {
     /// Tells the starts of a silo apart where the membership counts no incarnations.
     #[prost(fixed64, tag = "3")]
     pub(crate) start: u64,
+    /// It was told to stop, so its end is no crash.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_stopping: bool,
+    /// A crash would be the task's last, and others still run beside it.
+    #[prost(bool, tag = "5")]
+    pub(crate) has_company: bool,
 }

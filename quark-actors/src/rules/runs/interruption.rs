@@ -13,6 +13,7 @@ pub(crate) enum Interruption {
     Stop = 2,
     AttemptTimeout = 3,
     LostClaim = 4,
+    StepTimeout = 5,
 }
 
 impl Interruption {
@@ -33,6 +34,7 @@ impl Interruption {
             Self::Crash => "its worker has ended or was evicted".to_owned(),
             Self::Stop => "its worker has stopped".to_owned(),
             Self::LostClaim => "its worker has lost its claim".to_owned(),
+            Self::StepTimeout => "a step took longer than its timeout".to_owned(),
             Self::AttemptTimeout => {
                 let limit = policy.timeout().unwrap_or_default().as_secs_f64();
                 format!("the attempt took longer than attempt_timeout={limit}")

@@ -3,7 +3,7 @@
 //! [`Run::on`] is the table of transitions. It keeps these rules:
 //!
 //! 1. **Claims.** A job is claimed before it runs, and so is anything that may have been running in a crash. The next run counts a
-//!    crash if it finds that claim, and its holder dead.
+//!    crash if it finds that claim, and its holder dead, unless that [was stopping or ran other tasks beside its last chance](Holder).
 //! 2. **A claim outlasts its run.** It is released only when the method has ended or was abandoned, and all its turns are decided.
 //! 3. **An ending is stored.** Until then, nothing runs in its place. So a store that takes no writes causes no repetition.
 //! 4. **Whatever has run and is not stored is followed by a pause**, which doubles. Only a move, a stop or a conflict is not.
@@ -88,6 +88,8 @@ pub(crate) enum Event {
     /// It has refused them.
     Superseded,
     Begun,
+    /// Its silo has begun to stop.
+    StopBegins,
     /// The host has a task, and will tell when its code begins.
     HostWaits,
     CodeBegins,
@@ -240,6 +242,8 @@ pub(crate) struct Run {
     is_first: bool,
     code: Code,
     interruption: Option<Interruption>,
+    /// The last run was cut off, and no attempt of a step has failed since.
+    follows_interruption: bool,
     /// The turns of a job that wait for the store.
     undecided_turns: u32,
     has_stored_turn: bool,
@@ -269,6 +273,7 @@ impl Run {
             is_first: false,
             code: Code::Begun,
             interruption: None,
+            follows_interruption: false,
             undecided_turns: 0,
             has_stored_turn: false,
             waits_for_limit: false,
@@ -328,6 +333,10 @@ impl Run {
             (Queued, Event::Begun) => {
                 (self.began, self.history.is_between_attempts) = (cx.now, false);
                 Running
+            }
+            (state, Event::StopBegins) => {
+                self.history.claim.iter_mut().for_each(|holder| holder.is_stopping = true);
+                state
             }
             (Running, Event::HostWaits) => {
                 self.code = Code::Waiting;
@@ -398,6 +407,7 @@ impl Run {
                 Running
             }
             (Running, Event::AttemptFailed) => {
+                self.follows_interruption = false;
                 self.history.forget_crashes();
                 Running
             }
@@ -506,6 +516,8 @@ impl Run {
         if history.is_held && !history.has_steps {
             history.forget_troubles();
         }
+        self.follows_interruption =
+            history.interruption.is_some_and(|how| how != Interruption::AttemptTimeout as i32);
         history.interruption.take_if(|_| !self.policy.fails_if_interrupted());
         let interrupted = history.interruption.map(|_| history.interruption().final_error(self.policy, None));
         self.decided = interrupted.or_else(|| self.obstacle(cx.now, cx)).map(Ending::GivenUp);
@@ -673,6 +685,11 @@ impl Run {
         }
     }
 
+    /// Says in its claim whether other tasks run beside it, before that is stored.
+    pub(crate) fn set_company(&mut self, has_company: bool) {
+        self.history.claim.iter_mut().for_each(|holder| holder.has_company = has_company);
+    }
+
     // ---- Queries -------------------------------------------------------------------------------------------------
 
     pub(crate) fn state(&self) -> &State {
@@ -705,6 +722,11 @@ impl Run {
         let limit = cx.retry.time_limit().or(cx.give_up_after).zip(self.history.first_failure);
         cx.retry.is_used_up_by(self.history.failures.saturating_add(1))
             || limit.is_some_and(|(limit, first)| from_millis(first) + limit <= cx.now)
+    }
+
+    /// Returns true if the steps that have begun in an earlier run may have been cut off there.
+    pub(crate) fn follows_interruption(&self) -> bool {
+        self.follows_interruption || self.history.crashes_before_wait > 0
     }
 
     pub(crate) fn waits_for_host(&self) -> bool {

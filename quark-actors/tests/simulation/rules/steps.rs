@@ -106,7 +106,11 @@ pub(super) fn pauses_are_kept(model: &Model, event: &Event) -> Option<String> {
 
 pub(super) fn attempts_are_kept(model: &Model, event: &Event) -> Option<String> {
     if let Event::Written(write) = event {
-        return new_outcomes(model, write).find_map(|(_, step, entry)| {
+        return new_outcomes(model, write).find_map(|(job, step, entry)| {
+            // docs/workflows/compensations.md: its outcome is unknown "if a crash or a stop has cut it off, and its job is cancelled".
+            if step.plan.undo.is_some() && model.has_verdict(job.letter) && !model.is_undisturbed() {
+                return None;
+            }
             let count = |endings: &[Ending]| {
                 step.attempts.iter().filter(|it| it.ending.is_some_and(|it| endings.contains(&it))).count()
             };

@@ -36,16 +36,17 @@ class _AsyncMethods(Base):
     async def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
-        ``drain`` is the maximum waiting time in seconds: by default that of the silo, or 10. Stopping twice has no effect. Inside a handler this
+        ``drain`` is the maximum waiting time in seconds: by default that of the silo. Without one, running tasks and steps finish, and the rest has 10.
+        Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Cancelling the task that waits for
         the stop ends everything immediately.
         """
         drain = self._drain if drain is DEFAULT_DRAIN else drain
         if requests.is_in_handler_of(self._context):
-            self._native.stop_soon(drain)
+            self._native.stop_soon(drain, drain is not DEFAULT_DRAIN)
         else:
             process.close_dead_bridges()
-            await wait_for(self._native.stop(bridge(), drain))
+            await wait_for(self._native.stop(bridge(), drain, drain is not DEFAULT_DRAIN))
             logging.log_suppressed()
 
     async def __aenter__(self: Self) -> Self:

@@ -4,6 +4,7 @@ methods are in ``asyncio_api`` and ``quark.blocking``, based on the same native 
 
 import functools
 import inspect
+import sys
 import warnings
 from typing import TYPE_CHECKING, Any, Callable, Iterable, List, Mapping, Optional, Type, TypeVar, Union, overload
 
@@ -65,7 +66,10 @@ class _DefaultTime(float):
     """A default that can be told from the same time, if that is given."""
 
 
+#: It sets no limit for tasks and steps.
 DEFAULT_DRAIN = _DefaultTime(10.0)
+#: Tests and `--reload` must not wait for a task that never ends.
+LIMITED_DRAIN = float(DEFAULT_DRAIN)
 
 
 class Base:
@@ -344,7 +348,8 @@ class SiloBase(Base):
             tasks: Functions with :func:`quark.task`, whose jobs the silo claims from the store.
             max_tasks: The number of those that it runs at once, all together (default 8).
             queues: The queues whose jobs it takes, as with ``quark run --queue``. By default, it takes all.
-            drain: The time for which a stop waits for running work, also at the end of a ``with`` block (default 10).
+            drain: The time for which a stop waits for running work, also at the end of a ``with`` block. Without it, tasks and steps have no
+                limit, and the rest has 10 s.
             storage: The store for tasks, and for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
                 ``membership`` accepts, ``sqlite:PATH`` for silos on one machine, or a :class:`quark.storage.Store`.
                 By default, it is the store that the process names, unless ``membership`` is ``memory://…``.
@@ -408,6 +413,8 @@ class SiloBase(Base):
         """
         _require_str("silo_id", silo_id)
         _require_str("membership", membership)
+        if drain is None and "quark._pytest" in sys.modules:  # pytest has loaded the plugin.
+            drain = LIMITED_DRAIN
         if drain is not None:
             self._drain = _quark.checked_time("drain", drain)
         if storage is _OF_PROCESS and not actors and not tasks:

@@ -396,8 +396,8 @@ def task(function: Any = ..., /, **options: Any) -> Any:
         attempt_timeout: Limits each run, without its durable waits. The retry policy then applies.
         grace: The time from telling its code to stop to giving it up: by default 2 s in a pool of processes, and five
             minutes on a thread. If it is set, it also prolongs a worker's stop.
-        if_interrupted: With ``fail``, code that a crash, a stop or ``attempt_timeout`` has cut off does not run again
-            until somebody retries the job.
+        if_interrupted: With ``fail``, code that a crash, a stop, ``attempt_timeout`` or the timeout of a step has cut
+            off does not run again until somebody retries the job.
     """
     spelling.check_options("task", options, ("name", *Options._fields))
     decorator = _Decorator(options.pop("name", None), options)

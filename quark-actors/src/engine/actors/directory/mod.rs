@@ -25,7 +25,7 @@ use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::{Stage, TypeContext};
 use crate::rules::actors::{Answer, EndReason, Entry, Luggage, Right};
-use crate::rules::runs::code::LAST_WORD;
+use crate::rules::runs::code::{LAST_WORD, LONGEST_COMMIT};
 use crate::rules::runs::{Delivery, Purpose};
 
 /// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
@@ -143,8 +143,8 @@ impl<R: Runner> Directory<R> {
 
     // ---- The stop ------------------------------------------------------------------------------------------------
 
-    /// Ends all actors and hands them over. Turns that still run at the deadline are cut off.
-    pub(crate) async fn leave(&self, deadline: Instant) {
+    /// Ends all actors and hands them over. Turns that still run at the deadline are cut off, but not before `steps` have ended.
+    pub(crate) async fn leave(&self, mut deadline: Instant, steps: impl Future<Output = ()>) {
         self.context.reach(Stage::Draining);
         self.runner.interrupt(&|_| true);
         self.handover.leave(deadline).await;
@@ -160,6 +160,9 @@ impl<R: Runner> Directory<R> {
         .await;
         self.context.reach(Stage::Leaving);
         self.end_all_within(&HashRanges::all(), EndReason::Stopped);
+        let before = Instant::now();
+        steps.await;
+        deadline += before.elapsed();
         let has_left = || self.live_count() == 0 && self.handover.is_done() && !self.runner.has_stored_work();
         // Interleaved methods go on, and the new owners call this silo for their turns.
         let is_done = || has_left() && !self.runner.has_interleaved();
@@ -173,6 +176,7 @@ impl<R: Runner> Directory<R> {
         if !until(deadline, is_done).await {
             self.context.reach(Stage::CutOff);
             until(Instant::now() + LAST_WORD, || !self.runner.has_last_word()).await;
+            until(Instant::now() + LONGEST_COMMIT, || !self.runner.is_committing()).await;
             self.runner.cut_off();
             self.table.all(|_| true).iter().for_each(|slot| slot.tell(ActorOf::<R>::cut_off));
             until(Instant::now() + SHUTDOWN_GRACE, has_left).await;

@@ -53,8 +53,10 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     fn ping(&self, ping: oneshot::Sender<()>);
     /// Tells the jobs to stop, because the time for the stop is over.
     fn end_drain(&self);
-    /// Returns true while a job commits an outcome that is kept, or its host unwinds it.
+    /// Returns true while a host unwinds a job.
     fn has_last_word(&self) -> bool;
+    /// Returns true while a job commits an outcome that is kept.
+    fn is_committing(&self) -> bool;
     /// Stops waiting for jobs, because their grace is over too.
     fn cut_off(&self);
 }

@@ -38,6 +38,7 @@ use crate::engine::dispatcher::Dispatcher;
 use crate::engine::tasks::task_queues::takes_queue_of;
 use crate::persist::StoreLink;
 use crate::persist::type_context::TypeContext;
+use crate::rules::runs::Delivery;
 use crate::storage::hints;
 use crate::storage::jobs::{Demand, JobRow, Occasion, ReadyQuery, order_of_tasks};
 use crate::values::task_slots::TaskSlots;
@@ -90,12 +91,25 @@ pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
 /// Returns the names of the tasks that a silo runs at the moment, each with their number. Not a stable interface.
 #[must_use]
 pub fn running_tasks(caller: &Caller) -> Vec<(String, usize)> {
-    let all = host::silo_data::<Tasks>(caller).0.lock().expect("no panic while locked").clone();
-    let counts = all
-        .iter()
-        .filter_map(Weak::upgrade)
-        .map(|one| (one.context().name().to_string(), one.running_jobs()));
+    let counts = dispatchers(caller).map(|one| (one.context().name().to_string(), one.running_jobs()));
     counts.filter(|(_, count)| *count > 0).collect()
+}
+
+/// Returns the runs of all tasks of a silo.
+pub(super) fn claimed_tasks(caller: &Caller) -> Vec<Arc<Delivery>> {
+    dispatchers(caller).flat_map(|one| one.claimed_jobs()).collect()
+}
+
+/// Returns true for one of a silo's tasks, which acts for all.
+pub(crate) fn is_first(dispatcher: &Arc<Dispatcher>, caller: &Caller) -> bool {
+    let tasks = host::silo_data::<Tasks>(caller);
+    let all = tasks.0.lock().expect("no panic while locked");
+    all.first().is_some_and(|first| first.as_ptr() == Arc::as_ptr(dispatcher))
+}
+
+fn dispatchers(caller: &Caller) -> impl Iterator<Item = Arc<Dispatcher>> + use<> {
+    let all = host::silo_data::<Tasks>(caller).0.lock().expect("no panic while locked").clone();
+    all.into_iter().filter_map(|one| one.upgrade())
 }
 
 /// A queue that no task has may be a typing error.

@@ -20,7 +20,7 @@ use super::running_code::{Change, CodeKind, Grace, RunningCode, StopReason};
 use crate::rules::workflows::StepPath;
 
 /// A commit that takes longer than this hangs, as in a hook of the application, and no longer protects its code.
-const LONGEST_COMMIT: Duration = Duration::from_secs(300);
+pub(crate) const LONGEST_COMMIT: Duration = Duration::from_secs(300);
 
 /// Ends the attempt of a step whose host cannot, and has its run leave.
 pub(crate) trait StepAttempt: Send + Sync {
@@ -69,6 +69,8 @@ pub(crate) enum Notice {
 pub(crate) struct JobCode {
     inner: Mutex<Inner>,
     due_earlier: Notify,
+    /// Each function that is called on a thread has a clone.
+    calls: Arc<()>,
 }
 
 struct Inner {
@@ -170,7 +172,7 @@ impl JobCode {
         let (job, steps) = (RunningCode::new(CodeKind::Job, None), BTreeMap::new());
         let (cut_off, winds_down, due, commits, time_in_commits) = Default::default();
         let inner = Inner { grace, job, steps, cut_off, winds_down, due, commits, time_in_commits };
-        Self { inner: Mutex::new(inner), due_earlier: Notify::new() }
+        Self { inner: Mutex::new(inner), due_earlier: Notify::new(), calls: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -190,6 +192,11 @@ impl JobCode {
     /// Records that the code has a process of its own, which its host interrupts and kills.
     pub(crate) fn run_in_process(&self) {
         self.change(|inner| inner.grace = inner.grace.in_process());
+    }
+
+    /// Records that a function is called on a thread, where nothing can interrupt it, until the result is dropped.
+    pub(crate) fn call_on_thread(&self) -> Arc<()> {
+        self.calls.clone()
     }
 
     pub(crate) fn begin_step(&self, key: StepKey, mut step: StepCode) {
@@ -301,6 +308,10 @@ impl JobCode {
     /// Returns the time that the job's code gets to end after a cancellation.
     pub(crate) fn grace(&self) -> Duration {
         self.lock().grace.time(CodeKind::Job, StopReason::Cancelled).unwrap_or_default()
+    }
+
+    pub(crate) fn has_call_on_thread(&self) -> bool {
+        Arc::strong_count(&self.calls) > 1
     }
 
     /// Names what the code runs on.

@@ -4,6 +4,6 @@ mod job_code;
 mod outcome;
 mod running_code;
 
-pub(crate) use self::job_code::{Hang, JobCode, Notice, StepAttempt, StepCode};
+pub(crate) use self::job_code::{Hang, JobCode, LONGEST_COMMIT, Notice, StepAttempt, StepCode};
 pub(crate) use self::outcome::{EndedCode, Fate, Lateness};
 pub(crate) use self::running_code::{CodeKind, Grace, LAST_WORD, SLOW_END, StopReason};

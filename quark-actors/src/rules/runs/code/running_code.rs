@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// Code is overdue if it still runs this long after it was told to stop.
 pub(crate) const SLOW_END: Duration = Duration::from_secs(5);
-/// The time that a stop has left for a commit that is under way, and for threads that their host unwinds.
+/// The time that a stop has left for threads that their host unwinds.
 pub(crate) const LAST_WORD: Duration = Duration::from_secs(1);
 const GRACE_IN_PROCESS: Duration = Duration::from_secs(2);
 const GRACE_OF_STEP: Duration = Duration::from_secs(300);

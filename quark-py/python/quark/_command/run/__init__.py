@@ -43,7 +43,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--max-tasks", metavar="N", type=count, help="the tasks that each process runs at once (default: 8)")
     sub.add_argument("--pool", choices=["thread", "process", "fork", "spawn"], default="thread", help="where `def` tasks run; a process contains a hang, a crash or a leak, and is a fork if that is safe; fork and spawn choose by hand (default: thread)")
     sub.add_argument("--max-memory", metavar="SIZE", type=_size, help="replace a process of the pool that has more after a task, as in 500MB or 2GB")
-    sub.add_argument("--drain", metavar="S", type=seconds, help="the time for a stop, in seconds (default: the silo's `drain`, or 10)")
+    sub.add_argument("--drain", metavar="S", type=seconds, help="the time after which a stop cuts tasks off, in seconds (default: the silo's `drain`, or no limit)")
     for option, name, value, text in (
         ("--id", "silo_id", "ID", "the silo's id (default: generated)"),
         ("--storage", "storage", "URL", "the store for the states, as in sqlite:PATH or postgresql://HOST/DATABASE"),
@@ -93,7 +93,7 @@ def run(options: Options) -> int:
         if is_supervised:  # A worker that restarts keeps its id.
             shared.setdefault("silo_id", launch.other_id)
         queues = [name for given in options.queues for name in given.split(",")]
-        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, options.pool, options.max_memory, launch)
+        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, options.pool, options.max_memory, options.reload, launch)
         silos = [_variables(options, dict(shared), index) for index in range(options.workers)]
         if is_supervised:
             logs.set_up(options.verbose)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import logging
+import math
 import os
 import signal
 import socket
@@ -17,6 +18,7 @@ from ..._runtime import unwinding
 from ..._runtime.errors import NotRunningError
 from ..._silo import local_cluster, stores
 from ..._silo.asyncio_api import Silo
+from ..._silo.base import DEFAULT_DRAIN
 from .. import output, suggestions
 from ..options import UsageError
 from ..silo import SIGNAL_DEBOUNCE
@@ -25,8 +27,10 @@ from .logs import log
 
 #: What a silo tells its supervisor, in the words of systemd.
 STARTED, STOPPING = "READY=1", "STOPPING=1"
-#: Precedes those for a supervisor, with the seconds that a stop may take.
+#: Precedes those for a supervisor, with the seconds that a stop may take, or `inf`.
 DRAIN = "DRAIN="
+#: Repeated for a supervisor while a stop waits for a commit, which takes none of that time.
+COMMITTING = "COMMITTING=1"
 #: Seconds between two looks whether the silo is ready.
 _POLL = 0.02
 #: Seconds between two looks whether it can still run tasks.
@@ -74,12 +78,14 @@ class Life:
         self._leave = asyncio.Event()
         self._signalled_at: Optional[float] = None
         self._has_given_up = self._had_tasks = False
-        self._drained_at = 0.0
+        self._stopped_at = 0.0
         try:
             self.silo = Silo.from_env(**options)
         except TypeError as error:
             hint = ", and run that as MODULE:NAME" if "functools.partial" in str(error) else ""
             raise UsageError(output.printable(f"{error}{hint}"), "quark run") from error
+        #: The seconds for which a stop waits for tasks.
+        self._limit = math.inf if self.silo._drain is DEFAULT_DRAIN else self.silo._drain
 
     def give_up(self, reason: str) -> None:
         """Stops as after a signal, because this process can no longer do its work."""
@@ -100,7 +106,8 @@ class Life:
     @property
     def has_cut_off_tasks(self) -> bool:
         """True after a stop that has left the code of tasks running, although other workers may have them now."""
-        return self.silo._native.has_lost_threads or self._had_tasks and time.monotonic() >= self._drained_at
+        is_late = time.monotonic() >= self._stopped_at + self._limit
+        return self.silo._native.has_lost_threads or self._had_tasks and is_late
 
     async def run(self) -> None:
         """Runs the silo until it is told to stop, or gives up."""
@@ -112,7 +119,7 @@ class Life:
         if supervisor is not None:
             loop.add_reader(supervisor, self._hear, supervisor)
             # One grace is for the tasks that are cut off, and one for the end of the pool's processes.
-            self._tell(f"{DRAIN}{self.silo._drain + 2 * self.longest_grace:f} ")
+            self._tell(f"{DRAIN}{self._limit + 2 * self.longest_grace:f} ")
         starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(self._leave.wait())
         finding = asyncio.ensure_future(self._replace_for_new_tasks(starting))
         try:
@@ -121,7 +128,7 @@ class Life:
                 starting.result()
                 while not (await asyncio.wait([leaving], timeout=_CHECK))[0]:
                     self._check_threads()
-            self._name_running_tasks()
+            self._close_tasks()
             if not self.needs_replacement:
                 self._tell(STOPPING)
         finally:
@@ -130,9 +137,19 @@ class Life:
             starting.cancel()
             leaving.cancel()
             finding.cancel()
-            self._drained_at = time.monotonic() + self.silo._drain
-            with unwinding.before_exit(self.silo._native):
-                await self.silo.stop()
+            self._stopped_at = time.monotonic()
+            telling = asyncio.ensure_future(self._tell_of_commits())
+            try:
+                with unwinding.before_exit(self.silo._native):
+                    await self.silo.stop()
+            finally:
+                telling.cancel()
+
+    async def _tell_of_commits(self) -> None:
+        while self._supervisor is not None:
+            await asyncio.sleep(_CHECK)
+            if self.silo._native.is_committing:
+                self._tell(COMMITTING)
 
     async def _replace_for_new_tasks(self, starting: "asyncio.Future[None]") -> None:
         """A silo's tasks are fixed at its start. No running job is cut off for this."""
@@ -161,23 +178,20 @@ class Life:
         elif stores.framework is not None and stores.framework.has_lost_all_connections():
             self.give_up("tasks that hang hold all connections for jobs")
 
-    def _name_running_tasks(self) -> None:
+    def _close_tasks(self) -> None:
         self.silo._native.close_tasks()
-        names = [name if count == 1 else f"{name} ({count})" for name, count in self.silo._native.running_tasks()]
-        self._had_tasks = bool(names)
-        if names:
-            way_out = "; Ctrl-C again ends it now" * (self._signalled_at is not None and sys.stderr.isatty())
-            text = "stopping; waiting up to %g s for %s%s"
-            logging.getLogger("quark.task").info(text, self.silo._drain, ", ".join(names), way_out)
+        self._had_tasks = bool(self.silo._native.running_tasks())
+        if self._had_tasks and self._signalled_at is not None and sys.stderr.isatty():
+            logging.getLogger("quark.task").info("Ctrl-C again ends the running tasks now")
 
     def limit_end_of_loop(self) -> threading.Timer:
         """A function of ``asyncio.to_thread`` must not outlast the drain time: its job may run elsewhere by then."""
 
         def end() -> None:
             log.warning("tasks or threads of the event loop still run after the drain time, and end with the process")
-            processes.end(0)
+            processes.end_with_descendants(0)
 
-        timer = threading.Timer(max(self._drained_at - time.monotonic(), _LAST_WAIT), end)
+        timer = threading.Timer(max(self._stopped_at + self.silo._drain - time.monotonic(), _LAST_WAIT), end)
         timer.daemon = True
         timer.start()
         return timer
@@ -227,7 +241,7 @@ class Life:
             self._signalled_at = time.monotonic()
             self.silo._native.close_tasks()
         elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
-            os._exit(128 + number)
+            processes.abort(128 + number)
 
 
 def _place_of(storage: object) -> str:

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Collection
 from typing import NoReturn, Optional
 
+from ... import _quark
 from ..._fence import interpreter
 from .. import output
 
@@ -18,6 +19,7 @@ class Origin:
     def __init__(self) -> None:
         self._folder, self._variables = os.getcwd(), dict(os.environ)
         self._words = [sys.executable, *interpreter.arguments()]
+        _quark.spare_present_descendants()
 
     def begin_again(self) -> NoReturn:
         """Keeps the process id, so that a container or a process manager notices nothing."""
@@ -29,6 +31,18 @@ class Origin:
 def end(code: int) -> NoReturn:
     """Exits without waiting for any thread."""
     _clean_up()
+    os._exit(code)
+
+
+def end_with_descendants(code: int) -> NoReturn:
+    """The same after a stop that has cut code off, whose programs would work beside the next run of its job."""
+    _clean_up()
+    abort(code)
+
+
+def abort(code: int) -> NoReturn:
+    """The same at once, without the exit functions."""
+    _quark.kill_descendants()
     os._exit(code)
 
 

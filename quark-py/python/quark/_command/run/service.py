@@ -9,6 +9,8 @@ import sys
 import traceback
 from typing import Any, List, NamedTuple, Optional
 
+from ... import _quark
+from ..._silo.base import LIMITED_DRAIN
 from .. import output
 from ..options import UsageError
 from . import discovery, logs, processes
@@ -33,6 +35,7 @@ class Service(NamedTuple):
     pool: str
     #: In bytes.
     max_memory: Optional[int]
+    reloads: bool
     launch: Launch
 
     def run(self, manager: Manager, foreign: "set[hazards.Descriptor]") -> int:
@@ -63,6 +66,8 @@ class Service(NamedTuple):
             options = await program.options(lifespans)
             given = {name: value for name, value in {"max_tasks": self.max_tasks, "drain": self.drain, "queues": self.queues or None}.items() if value is not None}
             options = {"start_timeout": self.start_timeout, **settings.resolve(options, lifespans), **given}
+            if self.reloads and options.get("drain") is None:
+                options["drain"] = LIMITED_DRAIN
             if of_pool is not None and not all(task._definition.method.is_async for task in options["tasks"]):
                 options["labels"] = {**(options.get("labels") or {}), "quark.pool": "process"}
             life = Life(options, manager)
@@ -76,11 +81,13 @@ class Service(NamedTuple):
             await lifespans.aclose()
             if life.needs_replacement:
                 after_loop.close()
+                if life.has_cut_off_tasks:
+                    _quark.kill_descendants()
                 manager.replace()
             if life.has_cut_off_tasks:
                 if of_pool is not None:
                     of_pool.close()
-                after_loop.callback(processes.end, 0)
+                after_loop.callback(processes.end_with_descendants, 0)
             after_loop.callback(life.limit_end_of_loop().cancel)
             return 0
         return 1  # A lifespan has caught the silo's error.

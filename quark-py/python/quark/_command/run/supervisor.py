@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import os
 import signal
 import socket
@@ -11,10 +12,11 @@ import time
 from types import FrameType
 from typing import Dict, List, Optional
 
-from ..._silo.base import DEFAULT_DRAIN
+from ... import _quark
+from ..._silo.base import LIMITED_DRAIN
 from .. import suggestions
 from ..silo import SIGNAL_DEBOUNCE
-from .life import DRAIN, STARTED, STOPPING
+from .life import COMMITTING, DRAIN, STARTED, STOPPING
 from .logs import log
 from .service import Service, tell_systemd
 from .sources import Sources
@@ -24,7 +26,7 @@ _POLL = 0.05
 #: Seconds before a worker that has ended is started again.
 _RESTART_PAUSE = 1.0
 #: Seconds beyond the drain time after which a worker that does not stop is killed.
-_GRACE = 5.0
+_GRACE = 8.0
 #: With `-c`, a file in the folder could replace a module of Python before Quark is imported.
 _WORKER = f"import sys; sys.path[:] = filter(None, sys.path); from {__package__}.worker import main; sys.exit(main())"
 
@@ -39,6 +41,7 @@ class _Worker:
         self._ended_at: Optional[float] = None
         self._problem = ""
         self._given_drain = service.drain
+        self._committed_at = -math.inf
         #: The time at which it was told to stop.
         self.stopped_at: Optional[float] = None
         with theirs:
@@ -47,24 +50,33 @@ class _Worker:
             # In a session of its own, so that only the supervisor gets Ctrl-C.
             self.process = subprocess.Popen(line, env={**os.environ, **variables}, pass_fds=[theirs.fileno()], start_new_session=True)
 
-    def has_started(self) -> bool:
+    def _listen(self) -> None:
         with contextlib.suppress(OSError):
             self._said += self._socket.recv(400).decode()
+        if COMMITTING in self._said:
+            self._said, self._committed_at = self._said.replace(COMMITTING, ""), time.monotonic()
+
+    def has_started(self) -> bool:
+        self._listen()
         return STARTED in self._said
 
     def ended_for(self) -> Optional[float]:
         """Returns the seconds since its end was noticed; None while it runs."""
         if self._ended_at is None and self.process.poll() is not None:
             self._ended_at = time.monotonic()
+            self._listen()
+            self._socket.close()
         return None if self._ended_at is None else time.monotonic() - self._ended_at
 
-    def time_to_stop(self) -> Optional[float]:
-        """Returns the seconds that are left of its stop; None if that has not begun."""
+    def is_overdue(self) -> bool:
+        """Returns true if it should have stopped by now. One that has not started has no tasks to wait for."""
         if self.stopped_at is None:
-            return None
-        told = self._said.partition(DRAIN)[2].partition(" ")[0]
-        drain = float(told) if told else self._given_drain or DEFAULT_DRAIN
-        return max(self.stopped_at + drain + _GRACE - time.monotonic(), 0)
+            return False
+        has_started, told = self.has_started(), self._said.partition(DRAIN)[2].partition(" ")[0]
+        drain = float(told) if told else self._given_drain or math.inf
+        if drain == math.inf and not has_started:
+            drain = LIMITED_DRAIN
+        return time.monotonic() >= max(self.stopped_at + drain, self._committed_at) + _GRACE
 
     def serves(self) -> bool:
         return self.has_started() and self.stopped_at is None and self.ended_for() is None
@@ -78,7 +90,8 @@ class _Worker:
 
     def stop(self) -> None:
         self.stopped_at = self.stopped_at or time.monotonic()
-        self._socket.close()
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_WR)
 
 
 class Supervisor:
@@ -146,7 +159,7 @@ class Supervisor:
         elif ended_for is not None:
             self._failed[index] = worker.process.returncode
         if ended_for is None:
-            if worker.time_to_stop() == 0:
+            if worker.is_overdue():
                 self._kill(index, worker)
         elif worker.stopped_at is not None:
             self._workers[index] = self._start(index, greets=False)
@@ -194,15 +207,16 @@ class Supervisor:
     def _stop_all(self) -> None:
         for worker in self._workers:
             worker.stop()
-        for index, worker in enumerate(self._workers):
-            try:
-                worker.process.wait(worker.time_to_stop())
-            except subprocess.TimeoutExpired:
-                self._kill(index, worker)
+        while running := [(index, worker) for index, worker in enumerate(self._workers) if worker.ended_for() is None]:
+            for index, worker in running:
+                if worker.is_overdue():
+                    self._kill(index, worker)
+            time.sleep(_POLL)
 
     def _kill(self, index: int, worker: _Worker) -> None:
         log.error("worker %d does not stop, and is killed", index + 1)
-        worker.process.kill()
+        with contextlib.suppress(OSError):
+            os.killpg(worker.process.pid, signal.SIGKILL)
         worker.process.wait()
 
     def _hung_up(self, number: int, frame: Optional[FrameType]) -> None:
@@ -216,6 +230,7 @@ class Supervisor:
         if self._signalled_at is None:
             self._signalled_at = time.monotonic()
         elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
+            _quark.kill_descendants()
             raise SystemExit(128 + number)
 
 
