@@ -25,7 +25,7 @@ async def effect(what: str) -> None:
 
 
 @quark.task
-async def child(days: int) -> int:
+async def timed_child(days: int) -> int:
     await quark.sleep("work", days * DAY)
     return days
 
@@ -46,7 +46,7 @@ async def in_step() -> None:
 TIMERS = [wait_for, *[timeout] * (sys.version_info >= (3, 11))]
 WAITS = {
     "signal": lambda: quark.until("accepted"),
-    "child": lambda: quark.step("accepted", child, 9),
+    "child": lambda: quark.step("accepted", timed_child, 9),
     "gather": lambda: asyncio.gather(quark.sleep("accepted", DAY)),
     "outer step": lambda: quark.step("outer", in_step),
     "race": lambda: quark.race("accepted", quark.until("yes"), quark.until("no")),
@@ -72,7 +72,7 @@ async def test_a_timer_around_a_wait_holds_the_job(timer, seconds, wait):
             await timer(WAITS[wait](), seconds)
         await quark.step("expire", effect, "expired")
 
-    async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", tasks=[offer, child]):
+    async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", tasks=[offer, timed_child]):
         reason = await reason_of_hold(await offer.astart())
     assert __file__ in reason and "'accepted'" in reason and "quark.race" in reason and effects == []
 
@@ -116,10 +116,10 @@ async def test_a_wait_that_asyncio_wait_has_left_open_holds_the_job_unless_it_is
 async def test_a_child_that_outlasts_the_timeout_of_asyncio_wait_holds_the_job(quark_cluster):
     @quark.task
     async def buy() -> None:
-        await asyncio.wait([create_task(quark.step("card", child, 9))], timeout=0.2)
+        await asyncio.wait([create_task(quark.step("card", timed_child, 9))], timeout=0.2)
         await quark.step("invoice", effect, "invoiced")
 
-    async with quark_cluster.silo("a", tasks=[buy, child]):
+    async with quark_cluster.silo("a", tasks=[buy, timed_child]):
         assert "'card'" in await reason_of_hold(await buy.astart())
     assert effects == []
 
@@ -127,7 +127,7 @@ async def test_a_child_that_outlasts_the_timeout_of_asyncio_wait_holds_the_job(q
 @pytest.mark.parametrize("way", ["window", "as_completed"])
 async def test_children_that_are_handled_as_they_end_hold_nothing(quark_cluster, way):
     def begin(days):
-        return create_task(quark.step(f"child {days}", child, days))
+        return create_task(quark.step(f"child {days}", timed_child, days))
 
     async def record(days):
         await quark.step(f"record {days}", effect, str(days))
@@ -144,7 +144,7 @@ async def test_children_that_are_handled_as_they_end_hold_nothing(quark_cluster,
             if days == 1:
                 running.add(begin(3))
 
-    async with quark_cluster.silo("a", tasks=[all_days, child]):
+    async with quark_cluster.silo("a", tasks=[all_days, timed_child]):
         job = await all_days.astart()
         await quark_cluster.advance(days=4.5)
         assert (await job.status(), effects) == ("done", ["1", "2", "3"])

@@ -57,7 +57,7 @@ def reorder() -> int:
 
 
 @quark.task
-def export() -> None:
+def long_export() -> None:
     subprocess.run(["sh", "-c", 'sleep 600 & echo "pid $!" >> ledger; wait'], check=True)
 
 

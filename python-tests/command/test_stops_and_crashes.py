@@ -115,7 +115,7 @@ async def test_a_silo_in_a_test_has_a_limit(quark_cluster, monkeypatch):
 )
 def test_the_programs_of_a_task_that_is_cut_off_end_with_its_worker(words):
     with worker("stoppers", *words) as one:
-        stoppers.export.start()
+        stoppers.long_export.start()
         [pid] = wait_until(pids, "the program")
         one.process.terminate()
         if "--drain" not in words:

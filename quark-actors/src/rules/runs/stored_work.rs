@@ -140,12 +140,4 @@ impl StoredWork {
             }
         }
     }
-
-    /// Returns the rows that require it to be as it was read, wherever it stands.
-    pub(crate) fn unchanged(&self) -> Rows {
-        match self {
-            Self::Message(message) => message.rows_at(false, Vec::new()),
-            Self::Job(job) => job.rows(Vec::new()),
-        }
-    }
 }
