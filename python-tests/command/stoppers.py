@@ -75,14 +75,14 @@ def bad_upload(number: int) -> None:
 
 
 @quark.task
-def refund() -> None:
+def pay_back() -> None:
     note("refunded")
 
 
 @quark.task
-async def buy() -> None:
+async def charge_and_die() -> None:
     def charge() -> None:
         note("charged")
         os._exit(1)
 
-    await quark.step("charge", charge).undo(refund)
+    await quark.step("charge", charge).undo(pay_back)

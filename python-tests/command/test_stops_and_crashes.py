@@ -53,7 +53,7 @@ def test_a_stop_waits_for_tasks_and_steps_and_begins_no_further_step():
         wait_until(lambda: len(begun()) == 3, "the tasks")
         one.process.terminate()
         one.wait_for("stopping; still waiting for .*on_the_loop")
-        late = stoppers.refund.start()
+        late = stoppers.pay_back.start()
         goes_on(one, 9)
         note("go on")
         assert one.process.wait(LIMIT) == 0
@@ -175,7 +175,7 @@ def test_a_job_that_crashes_each_worker_is_given_up():
 
 
 def test_a_cancelled_job_does_not_repeat_the_step_that_has_crashed_its_worker():
-    job = stoppers.buy.start()
+    job = stoppers.charge_and_die.start()
     with fragile_worker() as process:
         assert process.wait(LIMIT) == 1
     job.cancel()

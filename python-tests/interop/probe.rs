@@ -363,7 +363,7 @@ async fn follow(tally: &Beside<Tally>, script: &str) -> Result<()> {
             "first" => {}
             "charge" => charge(tally.silo(), tally.operation()).await?,
             "poke" => {
-                drop(ActorRef::new(tally.silo(), "Probe", "card").call::<[i64; 3]>("run", ("add",)).await?)
+                ActorRef::new(tally.silo(), "Probe", "card").call::<[i64; 3]>("run", ("add",)).await?;
             }
             "fail" => return Err("broken".into()),
             _ if is_about_attempts(word) => attempt(word, tally.operation())?,

@@ -46,7 +46,7 @@ async fn finish_code(router: &Router, limit: Option<Instant>) {
     let announce = async {
         tokio::time::sleep(WARN_AFTER).await;
         let _ = router.change(Membership::drain).await;
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     tokio::select! {
         biased;

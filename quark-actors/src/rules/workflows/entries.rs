@@ -706,7 +706,7 @@ impl Entries {
             _ if entry.path.is_empty() => {}
             (EntryKind::Mark, None) => self.trail.reopen(path.clone(), aside),
             (_, Some(mark)) if mark.is_cancellation() && !self.has_lost(path) => {
-                self.trail.fork(path.clone())
+                self.trail.fork(path.clone());
             }
             _ if entry.is_renewed_wait() => self.trail.reopen(path.clone(), aside),
             (Wait | Call | Attempt | Outcome | Begun | Asked | Decided, _) => {
