@@ -49,11 +49,17 @@ pub(super) async fn watched<T>(steps: Steps, method: impl Future<Output = T>) ->
     let (left, seen) = watch::channel(Left::Unknown);
     steps.set_witness(Box::new(move || {
         let mut seen = seen.clone();
-        Box::pin(async move {
+        let answer = async move {
             let is_idle =
                 seen.wait_for(|left| *left != Left::Unknown).await.is_ok_and(|left| *left == Left::OnlySteps);
             (!is_idle).then(String::new)
-        })
+        };
+        // A step asks within a poll of its job, and would never see the end of one from there.
+        if POLL.try_with(|_| ()).is_err() {
+            return Box::pin(answer);
+        }
+        let answer = tokio::spawn(answer);
+        Box::pin(async { answer.await.unwrap_or(Some(String::new())) })
     }));
     let mut method = pin!(method);
     poll_fn(|cx| {
