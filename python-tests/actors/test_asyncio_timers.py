@@ -78,6 +78,18 @@ async def test_a_timer_around_a_wait_holds_the_job(timer, seconds, wait):
 
 
 @pytest.mark.parametrize("timer", TIMERS)
+async def test_a_timer_holds_the_job_before_that_has_waited_for_long(timer):
+    @quark.task
+    async def offer() -> None:
+        await timer(quark.sleep("accepted", 0.01), DAY)
+        await quark.step("sell", effect, "sold")
+
+    async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", tasks=[offer]):
+        assert "'accepted'" in await reason_of_hold(await offer.astart())
+    assert effects == []
+
+
+@pytest.mark.parametrize("timer", TIMERS)
 async def test_a_timer_around_a_plain_step_beside_a_wait_holds_nothing(quark_cluster, timer):
     async def hang() -> None:
         await asyncio.Event().wait()

@@ -292,10 +292,14 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         await hold(self._level, reason, ends_job)
 
     def _look_for_timer(self, task: "asyncio.Task[Any]") -> None:
-        from .._fence.waiting_tasks import line_of_timer
+        """A replay may be about to pass the wait, and then no timer matters."""
+        from .timers import timer_around
 
-        if (wait := self._level.waits.get(task)) and wait.name == self._plan.name and not wait.is_alone:
-            self._timer = line_of_timer(task)
+        level = self._level
+        if (wait := level.waits.get(task)) and wait.name == self._plan.name and not level.steps.needs_clean_up:
+            self._timer = timer_around(task, level)
+            if self._timer is not None and not level.steps.is_replaying:
+                task.cancel()
 
     def _refuse_timer(self, task: "asyncio.Task[Any]") -> None:
         """Follows a cancellation. If that can be the work of a timer, the job must not go on from it."""
