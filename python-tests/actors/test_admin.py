@@ -131,7 +131,7 @@ async def test_an_outage_is_understood_and_mended_and_two_operators_repeat_nothi
         await failed(silo, plain, ["c-1"], "no such price")
         await quark_cluster.settle()
         big, rare = await admin.jobs(Order).causes()
-        assert big[:3] == ('ConnectionError: status 503 for # after # s (in the step "ship")', 20, 8)
+        assert big[:3] == ("ConnectionError: status 503 for # after # s", 20, 8)
         assert (rare.jobs, rare.example.id.split(":")[1]) == (1, "c-1")
         down.clear()
 

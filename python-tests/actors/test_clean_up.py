@@ -10,7 +10,7 @@ import pytest
 import quark
 from quark.admin import Admin
 from quark.testing import Cluster
-from support import LIMIT, until
+from support import LIMIT, eventually, until
 
 DAY = 86_400
 effects = []
@@ -268,3 +268,31 @@ async def test_many_suspended_jobs_clean_up_with_few_slots(quark_cluster):
         await asyncio.gather(*(job.cancel() for job in jobs))
         await until("all seats are free", lambda: len(effects) == 200)
     assert len(set(effects)) == 200
+
+
+@pytest.mark.parametrize("is_suspended", [False, True])
+async def test_a_clean_up_releases_a_lock_in_an_actor(quark_cluster, is_suspended):
+    class Latch(quark.Actor[bool]):
+        async def put(self, is_locked: bool) -> None:
+            self.state = is_locked
+
+        async def is_locked(self) -> bool:
+            return self.state
+
+    @quark.task
+    async def work_behind_latch() -> None:
+        await quark.ref(Latch, "1").put(True)
+        try:
+            await (quark.until("done") if is_suspended else asyncio.Event().wait())
+        finally:
+            await quark.ref(Latch, "1").put(False)
+
+    async with quark_cluster.silo("a", tasks=[work_behind_latch], actors=[Latch]) as silo:
+        job = await work_behind_latch.astart()
+        await eventually(silo.actor(Latch, "1").is_locked)
+        if is_suspended:
+            await quark_cluster.advance(minutes=5)
+        await job.cancel()
+        with pytest.raises(quark.JobCancelled):
+            await job.result(LIMIT)
+        assert not await silo.actor(Latch, "1").is_locked()

@@ -206,7 +206,9 @@ def test_the_function_of_sql_has_the_same_rules(postgres_url, cluster_name):
 
         def minutes_to_expiry(delay, expires):
             start = "SELECT quark.start_task_with('remind', '[]', %s, cluster => %s)"
-            [id] = connection.execute(start, [json.dumps({"delay": delay, "expires": expires}), cluster_name]).fetchone()
+            [id] = connection.execute(
+                start, [json.dumps({"delay": delay, "expires": expires}), cluster_name]
+            ).fetchone()
             left = "SELECT round((expires - quark.now_ms()) / 60000.0) FROM quark.job WHERE job = decode(%s, 'hex')"
             return connection.execute(left, [id[-32:]]).fetchone()[0]
 

@@ -125,10 +125,14 @@ def test_the_job_of_an_actor_starts_the_default_handler_for_its_failed_child(qua
         async def write(self, has_child: bool) -> None:
             await quark.step("page", page if has_child else lambda: page())
 
+    @quark.task
+    async def order_reports() -> None:
+        for id in ("parent", "alone"):
+            await quark.start(quark.ref(Report, id).write, id == "parent")
+
     quark.configure(defaults={"on_failure": alert})
-    with quark_cluster.worker(tasks=[page, alert], actors=[Report]) as silo:
-        silo.actor(Report, "parent").write.start(True)
-        silo.actor(Report, "alone").write.start(False)
+    with quark_cluster.worker(tasks=[page, alert, order_reports], actors=[Report]):
+        order_reports.start()
         pass_minutes(quark_cluster, 10)
     assert runs == ["Report:parent"]
 
@@ -160,7 +164,7 @@ def test_an_alert_that_goes_through_an_actor_and_fails_causes_no_further_alert(q
     async def alert(job: str, error: str) -> None:
         incidents = quark.ref(Incidents, "shop")
         if way == "message":
-            await incidents.add.enqueue()
+            await quark.enqueue(incidents.add)
         else:
             await {"call": incidents.add, "job": incidents.escalate}.get(way, incidents.relay)()
 
@@ -173,3 +177,25 @@ def test_an_alert_that_goes_through_an_actor_and_fails_causes_no_further_alert(q
         export.start()
         pass_minutes(quark_cluster, 6)
     assert runs == [{}]
+
+
+@pytest.mark.parametrize("how", ["refused", "failed"])
+def test_a_late_failure_handler_can_read_a_job_with_a_short_keep_jobs(quark_cluster, how):
+    class Declined(quark.ActorError): ...
+
+    @quark.task
+    def apologise(job: str, error: str) -> None:
+        runs.append(quark.find_job(job).info().status)
+
+    @quark.task(keep_jobs=60, retry=Retry(attempts=1), on_failure=apologise)
+    def debit() -> None:
+        raise Declined if how == "refused" else OSError
+
+    with quark_cluster.worker(tasks=[debit]):
+        with pytest.raises((Declined, quark.JobFailed)):
+            debit.start().result()
+        with contextlib.suppress(quark.QuarkError):  # No worker has the handler.
+            quark_cluster.advance(minutes=5)
+    with quark_cluster.worker(tasks=[debit, apologise]):
+        pass_minutes(quark_cluster, 1)
+    assert runs == [how]

@@ -2,7 +2,6 @@
 
 import asyncio
 import dataclasses
-import logging
 import pickle
 import threading
 import time
@@ -527,6 +526,43 @@ async def test_a_wait_that_has_not_run_is_no_condition(quark_cluster):
     assert not shipped
 
 
+@pytest.mark.parametrize("in_step", [False, True])
+async def test_each_failed_attempt_is_logged_once_and_the_last_to_the_logger_of_tasks(quark_cluster, caplog, in_step):
+    def fill_disk() -> None:
+        raise OSError("the disk is full")
+
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(1, 1)))
+    def dump() -> None:
+        quark.step("write", fill_disk).blocking() if in_step else fill_disk()
+
+    async with quark_cluster.silo("a", tasks=[dump]):
+        with pytest.raises(quark.JobFailed):
+            await (await dump.astart()).result(LIMIT)
+        await until("it is logged", lambda: "ERROR" in caplog.text)
+    logged = [(one.name, one.levelname) for one in caplog.records if "in fill_disk" in (one.exc_text or "")]
+    attempts = [("quark.handler", "WARNING")] * 2 if in_step else [("quark.task", "WARNING")]
+    assert logged == [*attempts, ("quark.task", "ERROR")]
+    assert sum(one.levelname in ("WARNING", "ERROR") for one in caplog.records) == len(logged)
+
+
+@pytest.mark.parametrize("if_exists", ["skip", "replace"])
+async def test_a_key_outlasts_the_delay_of_the_job_that_its_start_has_met(quark_cluster, store, if_exists):
+    gifts = []
+
+    @quark.task
+    def send_gift() -> None:
+        gifts.append(1)
+
+    async with quark_cluster.silo("a", tasks=[send_gift], **store):
+        later = send_gift.using(id="ann", if_exists=if_exists, delay=5 * 86400)
+        await later.astart()
+        for days, expected in ((6, 1), (3, 1), (6, 2)):
+            await later.using(idempotency_key="event-17").astart()
+            await quark_cluster.advance(days=days)
+            await quark_cluster.settle()
+            assert len(gifts) == expected
+
+
 async def test_a_timeout_between_two_attempts_is_logged_with_the_last_failure(quark_cluster, caplog):
     @quark.task(timeout=5)
     def fetch() -> None:
@@ -537,8 +573,8 @@ async def test_a_timeout_between_two_attempts_is_logged_with_the_last_failure(qu
         await quark_cluster.settle()
         await quark_cluster.advance(6)
         assert await job.status() == "cancelled"
-        await until("it is logged", lambda: "a task has timed out" in caplog.text)
-    assert "away" in caplog.text.partition("a task has timed out")[2]
+        await until("it is logged", lambda: "fetch timed out" in caplog.text)
+    assert "away" in caplog.text.partition("fetch timed out")[2]
     with pytest.raises(AttributeError, match=r"no attribute 'delay'; use start"):
         fetch.delay()
 
@@ -692,7 +728,7 @@ async def test_a_thread_that_outlasts_the_timeout_of_its_task_is_reported(quark_
 
     async with quark_cluster.silo("a", tasks=[stuck]):
         await stuck.astart()
-        await until("it is reported", lambda: "but its code still runs" in caplog.text)
+        await until("it is reported", lambda: "stuck timed out after 0.1 s; its thread still runs" in caplog.text)
         is_open.set()
 
 

@@ -8,7 +8,7 @@ import pytest
 import quark
 import quark.admin
 from boxes import each_store  # noqa: F401
-from command_for_tests import CLUSTER, run
+from command_for_tests import CLUSTER, gossip, run
 from support import eventually
 
 all_stores = pytest.mark.parametrize("each_store", ["memory", "sqlite", "postgres", "redis"], indirect=True)
@@ -55,7 +55,9 @@ async def test_a_job_that_has_not_begun_takes_the_further_times_until_the_argume
     assert runs == [(13, 2, "small"), (16, 1, "big")]
 
 
-@pytest.mark.parametrize(("edited", "expected"), [("0 13,20 * * *", [(13, 0)]), ("0 14,20 * * *", [(14, 0)]), ("0 20 * * *", [])])
+@pytest.mark.parametrize(
+    ("edited", "expected"), [("0 13,20 * * *", [(13, 0)]), ("0 14,20 * * *", [(14, 0)]), ("0 20 * * *", [])]
+)
 async def test_an_edit_keeps_a_due_time_that_both_expressions_have(cluster, edited, expected):
     bill = release()
     await bill.using(id="ann").prepare().aschedule(cron="0 13,14 * * *")
@@ -76,14 +78,31 @@ async def test_a_cron_lives_as_long_as_one_worker_declares_it(cluster, old):
     assert runs == [(13, 0), (14, 0), (15, 0)]
 
 
+@pytest.mark.parametrize("is_above", [True, False])
+def test_a_cron_that_could_never_call_its_task_is_refused_where_it_is_written(is_above):
+    def greet(user: str) -> None: ...
+
+    nightly = quark.cron("0 3 * * *")
+    with pytest.raises(TypeError, match=r"cannot call the task greet: .*'user'"):
+        nightly(quark.task(greet)) if is_above else quark.task(nightly(greet))
+
+
+def test_a_cron_takes_no_options_of_a_start():
+    with pytest.raises(TypeError, match=r"would drop the options of bill\.using"):
+        quark.cron("0 3 * * *")(release().using(id="ann"))
+
+
 async def test_status_has_one_line_for_the_due_schedules_of_a_task_without_a_worker(tmp_path):
     storage, bill = f"sqlite:{tmp_path}/quark.db", release()
-    async with quark.Silo("a", tasks=[quark.task(name="other")(lambda: None)], storage=storage, cluster=CLUSTER):
+    other = quark.task(name="other")(lambda: None)
+    async with quark.Silo(
+        "a", membership="gossip://127.0.0.1:0", tasks=[other], storage=storage, cluster=CLUSTER
+    ) as silo:
         for user in ("ann", "bob"):
             await bill.using(id=user).prepare().aschedule(every=1)
 
         async def status():
-            return (await asyncio.to_thread(run, "status", "--storage", storage)).stdout
+            return (await asyncio.to_thread(run, "status", "--membership", gossip(silo))).stdout
 
         async def is_reported():
             return "2 schedules of bill are due, but no worker has this task" in await status()

@@ -32,6 +32,11 @@ class Shelf(quark.Actor[int]):
 
 
 @quark.task
+async def restock_tea() -> None:
+    await quark.step("restock", quark.ref(Shelf, "tea").restock)
+
+
+@quark.task
 def on_a_thread() -> None:
     work("def")
 

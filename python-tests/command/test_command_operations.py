@@ -127,7 +127,7 @@ async def test_an_outage_is_mended_with_the_command(storage):
         assert "503" in (await problems(silo, "one of 10 .*commonest of several causes"))["text"]
         assert re.search(r'"Order/fulfil",error_type="HANDLER_FAILED"} 10\n', silo.metrics_text())
         first = (await quark_("jobs", "causes")).splitlines()[0]
-        cause = 'ConnectionError: status 503 for the order # (in the step "ship")'
+        cause = "ConnectionError: status 503 for the order #"
         assert first == f"6 jobs, 3 of them with compensations sent: {cause}"
         assert (await quark_("jobs", "list", "--argument", "customer-2")).count("Order:") == 1
 
@@ -271,3 +271,16 @@ def test_a_schedule_that_no_silo_runs_is_named_as_overdue(storage):
     lines = [json.dumps({**actor, **line}) for line in ({"schema": 1, "state": None}, reminder)]
     printed("state", "import", "--storage", storage, input="\n".join(lines))
     assert "is overdue" in printed("schedules", "--storage", storage)
+
+
+@in_browser
+async def test_in_a_browser_a_schedule_is_paused_and_resumed(storage, tmp_path):
+    async with Browser(tmp_path / "browser") as browser, silo_on(storage, [Billing]) as silo:
+        with web(silo, storage) as server:
+            tab = await browser.open((await asyncio.to_thread(Shop, silo, server)).link)
+            await click(tab, "nav a", "Schedules")
+            for button, is_paused in (("Pause", True), ("Resume", False)):
+                await click(tab, "main td button", button)
+                await click(tab, "#confirm", button)
+                await sees(tab, "It is paused" if is_paused else "It is resumed")
+                assert [one.is_paused for one in Admin(storage, CLUSTER).schedules()] == [is_paused]

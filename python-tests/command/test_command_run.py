@@ -115,8 +115,12 @@ def test_sighup_updates_one_worker_after_the_other_and_stops_at_one_that_does_no
     with running("shop", "--workers", "3", "--id", "shop", PYTHONDONTWRITEBYTECODE="1") as service:
         service.wait_for(r"(quark\.silo: started[\s\S]*){3}")
         status_when(lambda report: len(report["silos"]) == 3 and not report["problems"])
-        (folder / "shop.py").write_text("import missing_library\n")
+        (folder / "shop.py").write_text("def broken(:\n")
         service.process.send_signal(signal.SIGHUP)
+        report = status_when(lambda report: ["cannot be imported" in one["text"] for one in report["problems"]] == [True])
+        assert len(report["silos"]) == 3 and "updating worker" not in service.text
+
+        (folder / "shop.py").write_text(f"{SHOP}\nopen('only the trial can create this', 'x').close()\n")
         problem = "the worker shop-1 does not start, and ends with the code 1"
         status_when(lambda report: [problem in one["text"] for one in report["problems"]] == [True])
         assert run("status").returncode == 1

@@ -86,7 +86,7 @@ def flood(admin):
 def test_an_error_begins_with_the_exception_of_a_child_and_a_cut_shows(office, storage, caplog):
     job = failed(translate.using(id=3).start())
     assert job.info().error.startswith('StepFailed: the step "page 0" has failed: JobFailed: '), "as programs know it"
-    until(lambda: re.search(f"id={job.id} .*error=\"KeyError: 'text", caplog.text))
+    until(lambda: re.search(f"failed for good: KeyError: 'text.*{job.id}", caplog.text))
     listed = on_a_terminal("jobs", "list", "--status", "problem", "--storage", storage)
     assert re.search(r"^    KeyError: 'textx+…$", listed, re.M)
     shown = printed("jobs", "show", "translate/3", "--storage", storage)
@@ -296,3 +296,23 @@ async def test_in_a_browser_a_flood_leads_to_its_tenant_and_a_failure_to_its_exc
         assert await tab.value("document.querySelector('#timeline .status.timeout').innerText") == "timed out"
         await click(tab, "#timeline a", "show each")
         await tab.until("document.querySelectorAll('#timeline a[title^=translate_page]').length == 7")
+
+
+def test_the_failures_of_a_step_and_of_a_child_are_counted_and_have_one_cause(storage):
+    def refund() -> None:
+        raise ConnectionError("no bank")
+
+    thrice = quark.Retry(attempts=3, pauses=(0.01, 0.01))
+    child = quark.task(name="refund_in_child", retry=thrice)(refund)
+
+    @quark.task(retry=thrice)
+    def refund_all(name: str) -> None:
+        quark.step(name, child if name == "bob" else refund).blocking()
+
+    with office_on(storage, [child, refund_all]):
+        for name in ("ann", "bob"):
+            shown = printed("jobs", "show", failed(refund_all.start(name)).id, "--storage", storage)
+            assert re.search(rf"^{name} +failed .* 3 +ConnectionError", shown, re.M), shown
+    assert [cause[:2] for cause in Admin(storage, CLUSTER).jobs(refund_all).causes()] == [
+        ("ConnectionError: no bank", 2)
+    ]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import quark
-from command_for_tests import ENVIRONMENT, child
+from command_for_tests import ENVIRONMENT, child, run
 from support import LIMIT
 from workers import in_folder, wait_until
 
@@ -41,12 +41,12 @@ def folder(tmp_path, monkeypatch):
 
 
 @contextlib.contextmanager
-def worker(at_import, pool="process", before="", words=(), until="^running "):
+def worker(at_import, pool="process", before="", words=(), until="^running ", targets=()):
     """`before` runs ahead of the command, like the settings and models of a Django project."""
     Path("shop.py").write_text(PROGRAM + at_import)
     command = [sys.executable, "-c", f"{before}\nimport runpy; runpy.run_module('quark', run_name='__main__')"]
     env = {**ENVIRONMENT, **{name: value for name, value in os.environ.items() if name == "QUARK_STORAGE"}}
-    words = "run", "shop", "--pool", pool, "--max-tasks", "1", *words
+    words = "run", "shop", *targets, "--pool", pool, "--max-tasks", "1", *words
     with child(*words, command=command, stderr=subprocess.STDOUT, env=env) as one:
         one.wait_for(until)
         yield one
@@ -235,3 +235,25 @@ def test_a_worker_that_adopts_orphans_like_process_1_keeps_no_zombies():
 def test_the_import_finds_no_other_thread_that_a_patch_of_threading_would_break():
     with worker("threads = threading.active_count()", pool="thread"):
         assert in_task("threads") == 1
+
+
+SLOW_SUCCESSOR = """\
+import contextlib
+
+@contextlib.contextmanager
+def lifespan():
+    while pathlib.Path("loading").exists():
+        time.sleep(0.05)
+    yield []
+"""
+
+
+def test_a_worker_stays_healthy_while_a_new_process_loads_its_program():
+    with worker(SLOW_SUCCESSOR, words=["--max-memory", "1MB"], targets=["shop:lifespan"]) as one:
+        in_task("pathlib.Path('loading').touch() or 0")
+        job = evaluate.start("7")
+        one.wait_for("evaluate could not begin here")
+        statuses = [run("status") for _ in range(2)]
+        Path("loading").unlink()
+        assert [status.returncode for status in statuses] == [0, 0], statuses[-1].stdout
+        assert job.result(LIMIT) == 7

@@ -67,7 +67,7 @@ def test_a_stop_waits_for_tasks_and_steps_and_begins_no_further_step():
 @pytest.mark.one_python
 def test_a_stop_waits_for_the_step_of_an_actor():
     with worker("stoppers") as one:
-        job = quark.start(quark.ref(stoppers.Shelf, "tea").restock)
+        job = stoppers.restock_tea.start()
         wait_until(begun, "the step")
         one.process.terminate()
         one.wait_for("stopping; still waiting for a step")

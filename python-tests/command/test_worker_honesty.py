@@ -147,3 +147,14 @@ def test_a_long_error_is_shortened_in_the_line_of_its_task_and_in_the_list():
             chores.fails_at_length.start().result(LIMIT)
         one.wait_for(r"fails_at_length failed for good: ValueError: x{900,1000} … \(\d+ bytes left out\) … x+; retry")
         assert re.search(r"ValueError: x{200,300} …$", run("jobs", "list").stdout, re.MULTILINE)
+
+
+def test_status_names_the_task_whose_jobs_do_not_fit():
+    @quark.external_task(name="write")
+    def as_it_was() -> None: ...
+
+    jobs = [as_it_was.start() for _ in range(4)]
+    with worker():
+        wait_until(lambda: all(job.info().error for job in jobs), "the holds")
+        found = wait_until(lambda: "requests" in (text := problems()) and text, "the problem")
+    assert "write/run fails" in found and "_OTHER" not in found

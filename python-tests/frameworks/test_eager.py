@@ -171,6 +171,42 @@ def test_a_delay_is_skipped_unless_a_task_starts_itself():
     assert ran == ["ping", "pong"]
 
 
+def test_a_delay_is_skipped_for_a_task_that_has_run_before_in_the_same_start():
+    @quark.task
+    def audit_mail() -> None: ...
+
+    @quark.task
+    def write_mail(text: str) -> None:
+        ran.append(text)
+        audit_mail.start()
+
+    @quark.task
+    def plan_tips() -> None:
+        write_mail.using(delay=86400).start("tips")
+
+    @quark.task
+    def enrol() -> None:
+        write_mail.start("welcome")
+        plan_tips.start()
+
+    enrol.start()
+    assert ran == ["welcome", "tips"]
+
+
+def test_the_delay_of_a_child_is_skipped_unless_it_is_among_its_own_ancestors():
+    @quark.task
+    async def follow_up() -> None:
+        await quark.step("note", ran.append, "followed up")
+        await quark.step("again", campaign.using(delay=3600))
+
+    @quark.task
+    async def campaign() -> None:
+        await quark.step("later", follow_up.using(delay=3600))
+
+    assert campaign.start().status() == "waiting"
+    assert ran == ["followed up"]
+
+
 def test_a_job_that_waits_goes_on_with_a_signal_or_ends_with_a_cancellation():
     job, behind = eager_order.using(id=7).start(), eager_order.using(id=7).start()
     assert (ran, job.status(), behind.status()) == (["reserved"], "waiting", "queued")

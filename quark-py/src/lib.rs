@@ -79,7 +79,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(actors::inherited_context::holds_slot, module)?)?;
     module.add_function(wrap_pyfunction!(actors::inherited_context::is_after_failure, module)?)?;
     module.add_function(wrap_pyfunction!(actors::inherited_context::note_stored_key, module)?)?;
-    module.add_function(wrap_pyfunction!(actors::actor_host::log_tasks, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::actor_host::follow_tasks, module)?)?;
     module.add_function(wrap_pyfunction!(commands::web_command::require_http_token, module)?)?;
     module.add_function(wrap_pyfunction!(silos::store_choice::ask_postgres, module)?)?;
     module.add_function(wrap_pyfunction!(commands::certs::certs, module)?)?;

@@ -400,7 +400,7 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
                 running.extend(jobs.map(|job| (job.work().actor().actor_id.clone(), job.code().clone())));
                 hangs.check(this.context(), running, hosted.host().insight()).await;
             }
-            let is_late = hosted.host().late_claims().is_some_and(LateClaims::has_any);
+            let is_late = hosted.host().late_claims().is_some_and(LateClaims::are_problem);
             let late = is_late.then(|| LATE.to_owned());
             let problem = hosted
                 .reports()

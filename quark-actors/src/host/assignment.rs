@@ -335,6 +335,13 @@ impl<H: Host> HostAssignment<H> {
         context.is_task().then(|| Occupant::new(context.name().clone(), self.actor_id().clone(), run))
     }
 
+    /// Says that a task waits for a process to start. If it is left to other workers meanwhile, that is no problem of this one's health
+    /// for so long. Not a stable interface.
+    #[doc(hidden)]
+    pub fn excuse_delay(&self, time: Duration) {
+        self.slot.runner().host().late_claims().inspect(|late| late.excuse(time));
+    }
+
     /// Precedes the code of a task, on its thread. Returns false if that must not run, because another worker may have it by now. Not a
     /// stable interface.
     #[doc(hidden)]

@@ -65,7 +65,7 @@ pub use crate::engine::actors::simulated_network::SimulatedNetwork;
 #[doc(hidden)]
 pub use crate::engine::inspect::{Blocker, Insight, Stack};
 #[doc(hidden)]
-pub use crate::engine::runs::task_log::log_tasks;
+pub use crate::engine::runs::task_log::follow_tasks;
 #[doc(hidden)]
 pub use crate::engine::tasks::{last_runs::is_committing, worker::running_tasks};
 pub use crate::persist::StoredState;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use quark_core::Text;
 
-use crate::rules::runs::Delivery;
 use crate::rules::runs::code::JobCode;
+use crate::rules::runs::{Delivery, Run};
 
 /// The threads that all tasks of a silo share. Not a stable interface.
 #[derive(Clone)]
@@ -46,9 +46,10 @@ impl Occupant {
         Self { _call: Some(self.code.call_on_thread()), ..self }
     }
 
-    /// Returns true if the thread hangs, and its run has ended without it.
+    /// Returns true if the thread hangs, and its run has ended without it. That of a withdrawn run only waits for a process.
     fn is_lost(&self) -> bool {
-        self.run.upgrade().is_none_or(|run| run.is_given_up()) && self.code.hang().is_some()
+        self.run.upgrade().is_none_or(|run| run.is_given_up() && !run.read(Run::was_withdrawn))
+            && self.code.hang().is_some()
     }
 }
 

@@ -28,6 +28,23 @@ pub struct Reminder {
     pub problem: Text,
 }
 
+impl Reminder {
+    /// The `problem` of one that an operator has paused. It is stored, so it is frozen.
+    pub(crate) const PAUSED: &str = "paused by an operator";
+
+    /// Returns true if it is set aside until an operator resumes it. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.problem == Self::PAUSED
+    }
+
+    /// Returns true if it is set aside for another reason.
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.problem.is_empty() && !self.is_paused()
+    }
+}
+
 /// A change of an actor's reminders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReminderChange {

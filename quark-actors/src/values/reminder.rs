@@ -276,7 +276,7 @@ impl ReminderOp {
 
     /// Returns true if [`into_change`](Self::into_change) needs the reminder that this replaces.
     pub(crate) fn needs_stored(&self) -> bool {
-        matches!(self, Self::Set(NewReminder { first: First::Cron(_), is_running: false, .. }))
+        matches!(self, Self::Set(NewReminder { every: Some(_), .. }) | Self::Repeat(_))
     }
 
     /// `now` is the store's time at the moment `asked`, or later.
@@ -287,13 +287,16 @@ impl ReminderOp {
         encoding: &Text,
         stored: Option<Reminder>,
     ) -> ReminderChange {
+        // Only an operator ends a pause, which may have begun while the reminder's method ran.
+        let pause = stored.as_ref().filter(|old| old.is_paused());
+        let problem = pause.map(|old| old.problem.clone()).unwrap_or_default();
         let new = match self {
-            Self::Repeat(reminder) => return ReminderChange::Set(reminder),
+            Self::Repeat(reminder) => return ReminderChange::Set(Reminder { problem, ..reminder }),
             Self::Cancel(name) => return ReminderChange::Cancel(name),
             Self::Set(new) => new,
         };
         // The same cron text keeps a time that is due. Otherwise an actor that sets it as it starts would put off each of its calls.
-        let waiting = stored.filter(|old| old.due <= now && old.problem.is_empty());
+        let waiting = stored.filter(|old| old.due <= now && old.problem.is_empty() && !new.is_running);
         let kept = waiting.and_then(|old| match &new.first {
             First::Cron(_) if old.method == new.method => Some((old.due, old.crashes)),
             First::Cron(cron) => Some((first_common_time(&old, cron, now)?, 0)),
@@ -301,7 +304,7 @@ impl ReminderOp {
         });
         let (due, crashes) = kept.unwrap_or_else(|| (whole_millis(new.due(now, asked)), 0));
         let NewReminder { name, method, arguments, every, .. } = new;
-        let (encoding, problem) = (encoding.clone(), Text::default());
+        let encoding = encoding.clone();
         ReminderChange::Set(Reminder { name, due, every, method, encoding, arguments, crashes, problem })
     }
 }
@@ -383,6 +386,16 @@ pub(crate) fn next_occurrence(
 pub(crate) fn next_cron_time(due: SystemTime, cron: &Cron, now: SystemTime) -> (u64, Option<SystemTime>) {
     let later = std::iter::successors(cron.next(due), |time| cron.next(*time));
     (later.take(MAX_MISSED).take_while(|time| *time <= now).count() as u64, cron.next(now.max(due)))
+}
+
+/// Returns the time at which a paused reminder is due if it is resumed now.
+pub(crate) fn due_after_pause(reminder: &Reminder, now: SystemTime) -> SystemTime {
+    let next = match Cron::split(&reminder.method) {
+        _ if reminder.due > now => None,
+        Ok((Some(cron), _)) => cron.next(now),
+        _ => next_occurrence(reminder.due, reminder.every, now).1,
+    };
+    next.unwrap_or(reminder.due)
 }
 
 #[cfg(test)]

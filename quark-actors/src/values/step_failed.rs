@@ -84,6 +84,16 @@ impl JobError {
 /// through, the innermost first. Programs get the message as it is stored, with those in front.
 #[must_use]
 pub fn exception_first(message: &str) -> String {
+    let (exception, places) = exception_and_places(message);
+    if places.is_empty() {
+        return message.to_owned();
+    }
+    let (line, others) = exception.split_at(exception.find('\n').unwrap_or(exception.len()));
+    format!("{line} ({}){others}", places.join(", "))
+}
+
+/// Returns those two parts of the message.
+pub(crate) fn exception_and_places(message: &str) -> (&str, Vec<String>) {
     let (mut rest, mut places) = (message, Vec::new());
     loop {
         let step = rest.strip_prefix("StepFailed: ").unwrap_or(rest).strip_prefix("the step \"");
@@ -98,12 +108,8 @@ pub fn exception_first(message: &str) -> String {
             break;
         }
     }
-    if places.is_empty() {
-        return message.to_owned();
-    }
     places.reverse();
-    let (line, others) = rest.split_at(rest.find('\n').unwrap_or(rest.len()));
-    format!("{line} ({}){others}", places.join(", "))
+    (rest, places)
 }
 
 /// Returns the same as one line for the log. The code of the program's own failure says nothing, so only other errors begin with theirs.

@@ -65,7 +65,7 @@ impl Finding<'_> {
         let mut text = match activity.as_str() {
             "call" => {
                 let name = if actor_type.is_empty() {
-                    "_OTHER".to_owned()
+                    "a method".to_owned()
                 } else {
                     format!("{actor_type}/{method}")
                 };

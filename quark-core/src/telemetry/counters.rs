@@ -43,10 +43,11 @@ impl SiloMetrics {
     /// Records the failure of a request that was counted in this slot of [`served`](Self::served).
     #[cold]
     pub(crate) fn request_failed(&self, slot: HistogramSlot, new: Option<&(Text, Text)>, error: &Error) {
-        if let Some((actor_type, method)) = new.or_else(|| self.served.names(slot)) {
+        let names = new.or_else(|| self.served.names(slot));
+        if let Some((actor_type, method)) = names {
             self.events.failed(actor_type, method, error);
         }
-        self.failures.call_failed(slot, &self.served, error);
+        self.failures.call_failed(slot, names, &self.served, error);
     }
 
     /// Counts a request that has reached no handler.
@@ -57,7 +58,13 @@ impl SiloMetrics {
         if error.kind() == ErrorKind::Overloaded && !method.starts_with(INTERNAL_PREFIX) {
             let slot =
                 Some(self.served.slot_for(actor_type, method)).filter(|slot| *slot != HistogramSlot::New);
-            self.failures.call_failed(slot.unwrap_or(HistogramSlot::Other), &self.served, error);
+            let names = (actor_type.clone(), method.clone());
+            self.failures.call_failed(
+                slot.unwrap_or(HistogramSlot::Other),
+                Some(&names),
+                &self.served,
+                error,
+            );
         }
     }
 

@@ -120,7 +120,10 @@ pub(crate) struct RecentFailures {
 }
 
 /// The failures of a method within the window, oldest first.
+#[derive(Default)]
 struct FailedCalls {
+    /// The type and the method that `error` belongs to. Methods without histograms of their own share one slot.
+    names: Option<(String, String)>,
     steps: VecDeque<Step>,
     error: String,
 }
@@ -156,10 +159,15 @@ fn text_of(error: &Error) -> String {
 
 impl RecentFailures {
     /// Records the failure of a request that `served` has counted in this slot.
-    pub(crate) fn call_failed(&self, slot: HistogramSlot, served: &Durations, error: &Error) {
+    pub(crate) fn call_failed(
+        &self,
+        slot: HistogramSlot,
+        names: Option<&(Text, Text)>,
+        served: &Durations,
+        error: &Error,
+    ) {
         let (now, mut calls) = (Instant::now(), lock(&self.calls));
-        let method =
-            calls.entry(slot).or_insert(FailedCalls { steps: VecDeque::new(), error: String::new() });
+        let method = calls.entry(slot).or_default();
         // An overloaded silo refuses many requests, so most failures are only counted.
         if let Some(step) = method.steps.back_mut().filter(|step| now < step.began + STEP) {
             step.failed += 1;
@@ -169,6 +177,7 @@ impl RecentFailures {
         // The pause after a failure must not hide its cause.
         if method.steps.is_empty() || error.kind() != ErrorKind::ActivationFailed {
             method.error = text_of(error);
+            method.names = names.map(|(first, second)| (cut(first, MAX_TEXT), cut(second, MAX_TEXT)));
         }
         method.steps.push_back(Step { began: now, failed: 1, others_before: served.without_failure(slot) });
     }
@@ -262,14 +271,14 @@ impl RecentFailures {
                 error: streak.error.clone(),
             }));
         }
-        for (slot, FailedCalls { steps, error }) in &*lock(&self.calls) {
+        for (slot, FailedCalls { steps, error, names }) in &*lock(&self.calls) {
             let mut steps = steps.iter().filter(|step| now < step.began + WINDOW).peekable();
             let Some(others_before) = steps.peek().map(|first| first.others_before) else { continue };
-            let (actor_type, method) = served.names(*slot).cloned().unwrap_or_default();
+            let (actor_type, method) = names.clone().unwrap_or_default();
             found.push(Failing {
                 activity: "call".to_owned(),
-                actor_type: actor_type.into(),
-                method: method.into(),
+                actor_type,
+                method,
                 failed: steps.map(|step| step.failed).sum(),
                 others: served.without_failure(*slot).saturating_sub(others_before),
                 error: error.clone(),
@@ -299,7 +308,7 @@ mod tests {
         succeed(20_000);
         let slot = served.slot_for(&"Cart".into(), &"add".into());
         for _ in 0..3 {
-            failures.call_failed(slot, &served, &"the price service is down".into());
+            failures.call_failed(slot, served.names(slot), &served, &"the price service is down".into());
             succeed(1);
             advance(WINDOW / 4).await;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quark_actors::ActorType;
-use quark_actors::host::{Options, TaskSettings, TaskSlots, WorkerTasks, log_tasks};
+use quark_actors::host::{Options, TaskSettings, TaskSlots, WorkerTasks};
 use quark_core::{Result, SiloBuilder};
 
 use crate::actors::actor_callback_types::{quark_actor_functions_t, quark_turn_fn};
@@ -42,7 +42,6 @@ pub(crate) fn join<'a>(
     own_silo: &OwnSilo,
 ) -> Result<(SiloBuilder, WorkerTasks)> {
     let (slots, pool) = (TaskSlots::new(max_tasks, &of_silo.clock)?, TaskPool::new(callbacks, max_tasks));
-    log_tasks(false);
     for TaskFunction { settings: task, function, data, reads_shapes } in tasks {
         let functions =
             quark_actor_functions_t { activate: None, request: *function, deactivate: None, free: None };

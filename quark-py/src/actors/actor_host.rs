@@ -321,8 +321,8 @@ impl ActorTask {
     }
 }
 
-/// Has the silos of this process log the events of their tasks on `quark.task`.
+/// Has the silos of this process also log the starts and successes of their tasks on `quark.task`.
 #[pyfunction]
-pub(crate) fn log_tasks(is_verbose: bool) {
-    quark_actors::host::log_tasks(is_verbose);
+pub(crate) fn follow_tasks() {
+    quark_actors::host::follow_tasks();
 }

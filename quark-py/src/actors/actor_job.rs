@@ -300,6 +300,11 @@ impl Job {
         })
     }
 
+    /// Says that a task may wait so many seconds for a process to start.
+    fn excuse_delay(&self, seconds: u64) {
+        self.with(|job| job.excuse_delay(std::time::Duration::from_secs(seconds)));
+    }
+
     /// Precedes the code of a task. Returns false if that must not run.
     fn begin_code(&self) -> bool {
         self.with(HostAssignment::begin_code).unwrap_or(false)

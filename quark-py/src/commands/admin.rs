@@ -192,6 +192,18 @@ impl Admin {
         self.run(py, |admin| async move { admin.run_now(&actor, &name).await })
     }
 
+    fn set_schedule_paused(
+        &self,
+        py: Python<'_>,
+        actor_type: &str,
+        actor_id: &str,
+        name: String,
+        is_paused: bool,
+    ) -> PyResult<bool> {
+        let actor = ActorKey::new(actor_type, actor_id);
+        self.run(py, |admin| async move { admin.set_schedule_paused(&actor, &name, is_paused).await })
+    }
+
     /// Returns JSON.
     fn limits(&self, py: Python<'_>, most: usize) -> PyResult<String> {
         self.run(py, |admin| async move { Ok(json(&admin.limits(most).await?)) })

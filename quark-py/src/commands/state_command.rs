@@ -195,6 +195,10 @@ impl Store {
         let store = reminders(&*self.0).or_raise(py)?;
         let found = Self::run(py, store.load_reminder(actor.clone(), name.into()))?;
         let Some(found) = found else { return Ok(false) };
+        if found.is_paused() {
+            let problem = "the reminder is paused; use quark schedules resume";
+            return Err(Error::invalid("name", name, problem)).or_raise(py);
+        }
         let again = Reminder { crashes: 0, problem: "".into(), ..found };
         Self::run(py, store.update_reminder(actor, again))
     }

@@ -194,8 +194,19 @@ impl Admin {
 
     /// Makes one of those due now.
     pub async fn run_now(&self, actor: &ActorKey, name: &str) -> Result<()> {
-        schedules::run_now(&*self.store, &self.link, actor, name).await?;
+        schedules::run_now(&self.link, actor, name).await?;
         self.announce().await
+    }
+
+    /// Pauses or resumes one of those. The times of a pause are left out. Returns false if it changes nothing.
+    pub async fn set_schedule_paused(&self, actor: &ActorKey, name: &str, is_paused: bool) -> Result<bool> {
+        if !schedules::set_paused(&self.link, actor, name, is_paused).await? {
+            return Ok(false);
+        }
+        // Whoever writes the reminder keeps the pause that it has read just before. A write that was on its way has arrived by then.
+        tokio::time::sleep(controls::INTERVAL).await;
+        schedules::set_paused(&self.link, actor, name, is_paused).await?;
+        self.announce().await.map(|()| true)
     }
 
     /// Returns up to `most` keys of limits that are in use.

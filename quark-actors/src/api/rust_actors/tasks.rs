@@ -14,7 +14,7 @@ use super::interleaved_methods::Beside;
 use super::method_errors::MethodError;
 use super::task_functions::{Running, TaskFunction};
 use super::turn::Turn;
-use crate::host::{Options, TASK_METHOD, TaskSettings, TaskSlots, TaskThreads, log_tasks};
+use crate::host::{Options, TASK_METHOD, TaskSettings, TaskSlots, TaskThreads};
 use crate::values::attempt_policy::IfInterrupted;
 use crate::values::retry::Retry;
 
@@ -146,7 +146,6 @@ pub(super) fn add_tasks(
         let problem = "were given before; all share the slots, so give them at once";
         return silo.refuse(Error::invalid("tasks", "…", problem));
     }
-    log_tasks(false);
     for Task { settings, function } in tasks {
         let task = match settings {
             Ok(task) => task,

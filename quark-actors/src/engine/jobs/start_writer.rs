@@ -211,7 +211,7 @@ impl<'a> StartWriter<'a> {
         let keeps_id =
             start.is_committed() && start.body().is_tracked && reads::load(link, start.id()).await?.is_none();
         let id = if keeps_id { start.id().clone() } else { JobId::new(to.clone(), MessageId::random()) };
-        let body = Body { key: keyed.held_by(&id), ..start.body().clone() };
+        let (own, body) = (id.message(), Body { key: keyed.held_by(&id), ..start.body().clone() });
         let (work, runs): (Rows, _) = if start.is_job() != Some(true) {
             let message = StoredMessage::with_id(id.message(), Queue::OUTSIDE, body.encode_to_vec().into());
             (vec![RowChange::Append { to: to.clone(), queue: Queue::OUTSIDE, message }].into(), id)
@@ -231,7 +231,13 @@ impl<'a> StartWriter<'a> {
             }
             lines::plan_start(link, &job, false, wake).await?
         };
-        let mut rows = keyed.taken_by(&runs);
+        let mut rows = if runs.message() == own {
+            keyed.taken_by(&runs)
+        } else {
+            let now = link.now().await?.shown;
+            let due = Box::pin(reads::load(link, &runs)).await?.map_or(now, |other| other.next_time(now));
+            keyed.taken_for(&runs, due.max(now + start.body().delay_from(now)))
+        };
         rows.append(work);
         Ok(lines::commit(link, to, rows, None, wake).await?.then_some(runs))
     }

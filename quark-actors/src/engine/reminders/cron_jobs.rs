@@ -103,14 +103,15 @@ pub(crate) async fn cancellation_of_follower(link: &StoreLink, job: &StoredJob) 
     Ok(rows)
 }
 
-/// Cancels a follower that is about to begin, if its schedule is gone. Returns true if it has.
+/// Cancels a follower that is about to begin, if its schedule is gone or paused. Returns true if it has.
 pub(crate) async fn cancel_if_unscheduled(link: &StoreLink, follower: &StoredJob) -> Result<bool> {
     let Some(call) = follower.due_call() else { return Ok(false) };
     let reminder = link.load_reminder(follower.actor().clone(), call.reminder).await?;
-    if reminder.is_some_and(|reminder| reminder.every.is_some()) {
-        return Ok(false);
-    }
-    let verdict = follower.cancelled("was cancelled, because its schedule has ended");
+    let verdict = follower.cancelled(match reminder.filter(|reminder| reminder.every.is_some()) {
+        None => "was cancelled, because its schedule has ended",
+        Some(reminder) if reminder.is_paused() => "was cancelled, because its schedule is paused",
+        Some(_) => return Ok(false),
+    });
     link.commit_rows(follower.actor().clone(), follower.rows(vec![verdict])).await
 }
 

@@ -113,8 +113,8 @@ pub(crate) fn start_of(reminder: &Reminder) -> Result<Body> {
         .map_err(|_| Error::new(ErrorKind::Protocol, "the start that a schedule has stored cannot be read"))
 }
 
-/// A reminder that was set aside has no times. Stores keep whole milliseconds.
+/// A reminder that has failed has no times. Stores keep whole milliseconds.
 fn has_times_of(old: &Reminder, new: &Reminder) -> bool {
     let interval = |reminder: &Reminder| reminder.every.map(|every| every.as_millis());
-    old.problem.is_empty() && old.method == new.method && interval(old) == interval(new)
+    !old.has_failed() && old.method == new.method && interval(old) == interval(new)
 }

@@ -299,7 +299,8 @@ impl Courier<'_> {
         }
         if let State::Recording(ending) = &state {
             if let Some(error) = &failure {
-                let report = if task_log.is_some() { host::count_failure } else { host::report_failure };
+                let is_logged = task_log.is_some() || delivery.traceback_of(error).is_some();
+                let report = if is_logged { host::count_failure } else { host::report_failure };
                 report(self.caller, &work, error, Some(attempt), delivery.read(Run::pause));
             }
             let is_stored = Box::pin(self.record(&delivery, ending)).await?;
@@ -313,7 +314,7 @@ impl Courier<'_> {
         if let (Some(log), Ending::GivenUp(error)) = (&task_log, &ending) {
             log.given_up(error);
         }
-        if delivery.report_ending(&ending, task_log.is_some()) {
+        if delivery.report_ending(&ending) {
             job_census::announce(self.caller);
         }
         if delivery.is_job() && ending == Ending::Held {

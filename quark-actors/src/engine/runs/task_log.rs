@@ -1,6 +1,6 @@
-//! One line for each event of a task, for a person who follows a worker's log. Only a program that asks for them gets these lines.
+//! One line for each event of a task, for a person who follows a worker's log.
 
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quark_core::host::one_line;
@@ -16,26 +16,22 @@ pub(crate) const TASK: &str = "quark::task";
 /// The most bytes of an error in a line.
 const MAX_ERROR: usize = 2_000;
 
-/// Set once the lines are wanted. True if that includes those of tasks without trouble.
-static IS_VERBOSE: OnceLock<bool> = OnceLock::new();
+static IS_VERBOSE: AtomicBool = AtomicBool::new(false);
 
-/// Has all silos of this process log what goes wrong with their tasks and, if `is_verbose`, also their starts and successes. Not a stable
-/// interface.
-pub fn log_tasks(is_verbose: bool) {
-    let _ = IS_VERBOSE.set(is_verbose);
+/// Has all silos of this process also log the starts and successes of their tasks. Not a stable interface.
+pub fn follow_tasks() {
+    IS_VERBOSE.store(true, Ordering::Relaxed);
 }
 
 /// Writes the lines of one run.
 pub(crate) struct TaskLog<'a> {
     run: &'a Delivery,
-    is_verbose: bool,
 }
 
 impl<'a> TaskLog<'a> {
     /// Returns `None` if the run gets no lines.
     pub(crate) fn of(run: &'a Delivery) -> Option<Self> {
-        let is_verbose = *IS_VERBOSE.get()?;
-        (run.context().is_task() && run.is_job()).then_some(Self { run, is_verbose })
+        (run.context().is_task() && run.is_job()).then_some(Self { run })
     }
 
     fn line(&self, what: &str) -> String {
@@ -43,7 +39,7 @@ impl<'a> TaskLog<'a> {
     }
 
     fn inform(&self, what: impl FnOnce() -> String) {
-        if self.is_verbose {
+        if IS_VERBOSE.load(Ordering::Relaxed) {
             tracing::info!(target: TASK, "{}", self.line(&what()));
         }
     }
@@ -143,7 +139,9 @@ impl<'a> TaskLog<'a> {
                     (_, crashes) => Some(MAX_CRASHES.saturating_sub(crashes)),
                 };
                 let most = left.map(|left| format!(" of {}", attempt.saturating_add(left))).unwrap_or_default();
-                self.warn(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
+                let line = self.line(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
+                let traceback = self.run.read(|run| run.failure().cloned()).and_then(|error| self.run.traceback_of(&error));
+                tracing::warn!(target: TASK, traceback, "{line}");
             }
             (Ending::Held, _) if self.run.stored_job().is_held() => {}
             (Ending::Held, _) => {
@@ -190,7 +188,15 @@ impl<'a> TaskLog<'a> {
         let attempt =
             if record.attempt > 1 { format!(" (attempt {})", record.attempt) } else { String::new() };
         let what = match error.kind() {
-            ErrorKind::Cancelled => self.stop(&Hang { step: None, reason: verdicts::stop_reason(error) }),
+            ErrorKind::Cancelled => {
+                let stop = self.stop(&Hang { step: None, reason: verdicts::stop_reason(error) });
+                match &*record.history.problem {
+                    last if record.has_timed_out() && !last.is_empty() => {
+                        format!("{stop} (its last error: {})", text_of(&last.into()))
+                    }
+                    _ => stop,
+                }
+            }
             _ if record.status() == JobStatus::Failed || record.is_problem => {
                 format!("failed for good: {}{attempt}", text_of(error))
             }

@@ -272,6 +272,7 @@ impl Shared {
         let attempt = run.history().attempts + 1;
         run.on(Event::Failed(if is_misleading { error.uncaught() } else { error }), &self.rules());
         if let Some(error) = run.failure() {
+            let is_logged = is_logged || self.job().traceback_of(error).is_some();
             let report = if is_logged { host::count_failure } else { host::report_failure };
             self.report(|caller, work| report(caller, work, error, Some(attempt), run.pause()));
         }

@@ -2,7 +2,7 @@
 
 use quark_core::host::cut;
 
-use crate::values::step_failed::exception_first;
+use crate::values::step_failed::exception_and_places;
 
 /// The longest cause, in characters.
 const LONGEST: usize = 200;
@@ -10,9 +10,9 @@ const LONGEST: usize = 200;
 const BEFORE_CODES: [&str; 7] = ["status", "status_code", "code", "http", "error", "errno", "returned"];
 
 /// Returns the first line of an error, with `#` for each word that differs from job to job: the id of its actor, addresses, and most
-/// words with a digit.
+/// words with a digit. It leaves out the steps, because data may name them, and one fault may show in many.
 pub(crate) fn cause_of(error: &str, actor_id: &str) -> String {
-    let error = exception_first(error);
+    let (error, _) = exception_and_places(error);
     let line = error.lines().next().unwrap_or_default();
     let (mut words, mut before) = (Vec::new(), String::new());
     for whole in line.split(' ') {
@@ -35,7 +35,7 @@ mod tests {
     #[test]
     fn ids_numbers_and_addresses_make_no_other_cause_but_codes_do() {
         let error = "StepFailed: the step \"item 17\" has failed: S3Error: status 503 for ann (ann@example.org), 1.5 s\nmore";
-        assert_eq!(cause_of(error, "ann"), "S3Error: status 503 for # (#), # s (in the step \"item #\")");
+        assert_eq!(cause_of(error, "ann"), "S3Error: status 503 for # (#), # s");
         assert_ne!(cause_of("KeyError: 'price'", "7"), cause_of("KeyError: 'name'", "7"));
     }
 }

@@ -38,6 +38,8 @@ use crate::values::typed_calls::JSON;
 pub(crate) const ON_JOB_END: &str = "on_job_end";
 /// The most undos in one commit, and the size after which it takes no further one.
 const UNDOS: (usize, usize) = (1_000, 2 << 20);
+/// The least time for which a job is remembered whose end has started a failure handler.
+const FOR_HANDLER: Duration = Duration::from_secs(72 * 3600);
 const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
 const HAS_DOUBTS: &str = "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`";
 
@@ -198,7 +200,7 @@ impl JobEnd<'_> {
     }
 
     /// Logs an ending that needs an operator. Returns true if the job's row says so.
-    pub(crate) fn report(&self, has_task_log: bool) -> bool {
+    pub(crate) fn report(&self) -> bool {
         let (ActorKey { actor_type, actor_id }, method) = (self.job.actor(), self.job.method());
         if self.outcome.is_ok()
             && self.entries.doubts(true).is_empty()
@@ -215,14 +217,12 @@ impl JobEnd<'_> {
         };
         let error = record.cause().map(|error| without_middle(logged_text(&error), MAX_FAILURE));
         let (id, job_id) = (&record.id, &record.id);
-        let is_logged = has_task_log && self.outcome.is_err();
+        // The log of tasks has a line for that.
+        let is_logged = self.context.is_task() && self.outcome.is_err();
         if !record.doubts.is_empty() && is_logged {
             tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "{HAS_DOUBTS}");
         } else if !record.doubts.is_empty() {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, job_id, traceback, "{HAS_DOUBTS}");
-        } else if record.is_problem && !is_logged && record.has_timed_out() {
-            let last_failure = Some(record.history.problem.as_str()).filter(|last| !last.is_empty());
-            tracing::error!(target: quark_core::HANDLER, %id, error, last_failure, job_id, traceback, "a task has timed out; see `quark jobs show`");
         } else if record.is_problem && !is_logged {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, attempt = record.attempt, job_id, traceback, "a job has failed; see `quark jobs show`");
         } else if record.has_failed() && record.body.parent.is_some() && !is_logged {
@@ -288,7 +288,11 @@ impl JobEnd<'_> {
         let kept =
             options.keep_jobs.max(key.or(body.is_own_key().then_some(options.keep_keys)).unwrap_or_default());
         let known = if body.is_task() { kept } else { options.keep_jobs };
-        (progress.wakes, progress.kept_until) = (after(kept), after(known));
+        // Its failure handler gets only its id, and may run late.
+        let is_handled = (has_timed_out || matches!(status, JobStatus::Failed | JobStatus::Refused))
+            && self.failure_handler().is_some();
+        let least = if is_handled { FOR_HANDLER } else { Duration::ZERO };
+        (progress.wakes, progress.kept_until) = (after(kept.max(least)), after(known.max(least)));
         if progress.is_problem && policy.retention == Retention::UntilDismissed {
             (progress.wakes, progress.kept_until, progress.keep_ms) =
                 (None, None, Some(kept.as_millis() as u64));

@@ -212,9 +212,11 @@ impl Line {
         };
         let has_key = arrival.key().is_some() || arrival.body().is_own_key();
         let lifetime = keep_jobs.filter(|_| !has_key).map_or(ALIAS_LIFETIME, |keep| keep.min(ALIAS_LIFETIME));
-        let alias = alias_of(&other, self.now, lifetime);
+        let due = self.jobs.get(&other).map_or(self.now, |other| other.next_time(self.now));
+        let wait = due.duration_since(self.now).ok().filter(|_| has_key).unwrap_or_default();
+        let alias = alias_of(&other, self.now, lifetime + wait);
         self.change(id, |progress| *progress = alias);
-        self.rows.extend(arrival.key().map(|key| RowChange::Key(key.released(self.now))));
+        self.rows.extend(arrival.key().map(|key| RowChange::Key(key.released(due))));
         // A turn gets no handle.
         let is_known = start.sender.sender().is_none();
         self.rows.push(RowChange::job(

@@ -2,7 +2,7 @@
 //!
 //! 1. **The last job of the schedule takes them as `missed`**, if it has not begun, and has the same arguments.
 //! 2. Otherwise they get a new job. If the last one has not ended, the new one is its *follower*, and waits behind it in their line.
-//! 3. A follower is cancelled with the job before it, and if its schedule is gone when it could begin.
+//! 3. A follower is cancelled with the job before it, and if its schedule is gone or paused when it could begin.
 
 use super::progress::JobProgress;
 use super::stored::StoredJob;

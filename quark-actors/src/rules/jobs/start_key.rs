@@ -4,6 +4,7 @@
 //! 1. **A key is one row of the receiver**, named `METHOD\nKEY`. The commit that adds the job requires that it is free.
 //! 2. **In PostgreSQL, that row is the lock.** An open transaction that has it makes the commit fail.
 //! 3. **A job holds its key until its end**, and then for `keep_keys`.
+//!    If `skip` or `replace` has led its start to another job, it counts for `keep_keys` from the time at which that is next due.
 //! 4. **An id that was given out leads to the job.** If it is not that job's own, it becomes an alias.
 
 use std::time::{Duration, SystemTime};
@@ -89,6 +90,12 @@ impl<'a> KeyedStart<'a> {
     /// Returns the rows that take a free key for a job or a message.
     pub(crate) fn taken_by(&self, job: &JobId) -> Rows {
         self.attempt.take(self.body(job))
+    }
+
+    /// The same for a start that has led to another job, which is next due at this time.
+    pub(crate) fn taken_for(&self, other: &JobId, due: SystemTime) -> Rows {
+        let wait = due.duration_since(self.now).ok().filter(|_| !self.attempt.key().is_made());
+        self.attempt.take_longer(self.body(other), wait.unwrap_or_default())
     }
 
     /// Returns the commit by which the id that a transaction on another database has given out leads to this job. It may be refused.

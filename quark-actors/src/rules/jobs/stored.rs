@@ -402,6 +402,11 @@ impl StoredJob {
         Condition::Job(JobCondition::IsAbsent(self.id().message()))
     }
 
+    /// Returns the end of the delay, sleep or pause in which it is; otherwise `now`.
+    pub(crate) fn next_time(&self, now: SystemTime) -> SystemTime {
+        self.progress.wakes.map(from_millis).filter(|time| *time < *NEVER).map_or(now, |time| time.max(now))
+    }
+
     /// Returns the key of its start, while it holds that. After its end, another job may have it.
     pub(super) fn key(&self) -> Option<&StartKey> {
         let holds_it = self.progress.retries == 0 || self.progress.holds_key_again;

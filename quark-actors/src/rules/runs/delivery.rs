@@ -479,9 +479,13 @@ impl Delivery {
         self.job_end(ending, None, |end| end.traceback())?
     }
 
+    /// Returns where its code has failed with this error. A host that has noted that logs the failure itself, unless it is a task's.
+    pub(crate) fn traceback_of(&self, error: &Error) -> Option<String> {
+        self.reports().newest()?.traceback_of(error.message()).map(str::to_owned)
+    }
+
     /// Logs an ending that needs an operator. Returns true if a job's row says so, or no longer does.
-    /// `has_task_log` if the log of tasks has a line for its failure.
-    pub(crate) fn report_ending(&self, ending: &Ending, has_task_log: bool) -> bool {
+    pub(crate) fn report_ending(&self, ending: &Ending) -> bool {
         if let (StoredWork::Message(message), Ending::GivenUp(error)) = (&self.work, ending) {
             report_given_up(&message.job_id(), message.body(), error, None);
         }
@@ -500,7 +504,7 @@ impl Delivery {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, reason,
                 "a {what} is held, because its code does not fit what it has stored; it resumes after a rollback or a fix");
         }
-        self.job_end(ending, None, |end| end.report(has_task_log)) == Some(true) || has_changed
+        self.job_end(ending, None, |end| end.report()) == Some(true) || has_changed
     }
 
     /// A deploy may change the way of thousands of jobs alike, so a silo names only the first.

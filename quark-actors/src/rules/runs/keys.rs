@@ -126,8 +126,14 @@ impl KeyedAttempt {
 
     /// Returns the rows that take a free key.
     pub(crate) fn take(&self, body: Bytes) -> Rows {
+        self.take_longer(body, Duration::ZERO)
+    }
+
+    /// The same for a key that counts for this much longer.
+    pub(crate) fn take_longer(&self, body: Bytes, more: Duration) -> Rows {
+        let row = StoredKey { until: whole_millis(self.until + more), ..self.row(body) };
         let is_free = Condition::KeyIsFree { name: self.name.clone(), now: self.now };
-        Rows::new(vec![is_free, Condition::Before(self.expires)], vec![RowChange::Key(self.row(body))])
+        Rows::new(vec![is_free, Condition::Before(self.expires)], vec![RowChange::Key(row)])
     }
 
     /// Returns the rows that remember the answer of a call.

@@ -1,13 +1,15 @@
 """The command ``quark jobs``."""
 
 import argparse
+import contextlib
 import json
 import sys
 from datetime import datetime, timezone
 from typing import Any
 
 from .. import _quark
-from .._workflows.jobs import JobInfo, StepInfo, job_info, step_infos
+from .._runtime.errors import InvalidArgumentError
+from .._workflows.jobs import StepInfo, job_info, step_infos
 from ..admin import Admin, _is_job
 from ..admin._selection import ACTIONS as BULK
 from ..admin._selection import announce
@@ -105,7 +107,7 @@ def run(options: Options) -> int:
         _causes(options, admin)
     elif options.action == "show":
         job = store.jobs().job(words[0])
-        _show(options, job_info(job.info(None)), job, _quark.Catalog(store).story(words[0])[1])
+        _show(options, store, job, _quark.Catalog(store).story(words[0])[1])
     elif options.action == "signal":
         _signal(options, store, *words)
         announce(admin._native)
@@ -229,7 +231,8 @@ def _warn_if_none(options: Options, admin: Admin, count: int) -> None:
         output.warn(mistake)
 
 
-def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[str, Any]) -> None:
+def _show(options: Options, store: _quark.Store, handle: _quark.JobHandle, story: dict[str, Any]) -> None:
+    job = job_info(handle.info(None))
     steps, longest = step_infos(handle.steps(None)), None if options.json else _LONGEST_VALUE
     values = {name: output.value_text(story[name][0], story[name][1], longest) for name in ("arguments", "result")}
     due = story["delayed_until"] and datetime.fromtimestamp(story["delayed_until"], timezone.utc)
@@ -264,10 +267,15 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
         headings = ("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "TOOK", "FAILURES", "CHILD OR ERROR")
         timed_out = {step["name"] for step in story["steps"] if step["has_timed_out"]}
         shown = (step._replace(status="timed out") if step.name in timed_out else step for step in steps)
-        output.print_table(headings, map(_step_row, shown), (0, 7))
+        output.print_table(headings, (_step_row(store, step) for step in shown), (0, 7))
 
 
-def _step_row(step: StepInfo) -> tuple[str, ...]:
+def _step_row(store: _quark.Store, step: StepInfo) -> tuple[str, ...]:
+    failures = step.attempts
+    if step.child:
+        with contextlib.suppress(InvalidArgumentError):  # It is remembered no more.
+            failures = job_info(store.jobs().job(step.child).info(None)).attempts
+    failures += step.status == "failed"
     times = map(time_text, (step.began, step.ended, step.due))
     took = time_taken(None if step.ended is None else (step.ended - step.began).total_seconds())
-    return step.name, step.status, *times, took, str(step.attempts), error_text(step.error) or step.child or ""
+    return step.name, step.status, *times, took, str(failures), error_text(step.error) or step.child or ""

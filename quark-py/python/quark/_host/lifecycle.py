@@ -6,7 +6,7 @@ import functools
 import inspect
 import threading
 import time
-from logging import DEBUG, ERROR, WARNING
+from logging import ERROR, WARNING
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
 
 from .. import _quark
@@ -99,6 +99,8 @@ class Job(Protocol):
     def on_thread(self, function: Callable[[], object]) -> None:
         """Calls a function on a thread of the class. It must call `set_running` first."""
     def set_running(self) -> None: ...
+    def excuse_delay(self, seconds: int) -> None:
+        """Says that a task may wait so long for a process to start."""
     def begin_code(self) -> bool:
         """Precedes the code of a task. Returns False if that must not run."""
     @property
@@ -436,12 +438,10 @@ class Runner:
                 job.note_traceback(message, traceback_text(error))
             what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
             step: object = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
-            if job.is_job and job.request is not None and self._is_task:
-                step = f"attempt {job.request.attempt} of the task {self.actor_type}:{job.actor_id}:{job.request._operation_id}"
             if isinstance(error, StorageUnavailableError):
                 logging.log_outage(step, error)
-            else:
-                severity = self._severity(job, error, advice)
+            elif not (job.is_job and self._is_task):  # The core has a line for that, with the traceback.
+                severity = WARNING if job.is_job else ERROR  # Only the end of a job is an error.
                 logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step, level=severity)
         if isinstance(error, QuarkError) and is_own(error):
             return job.fail(error.message, None, changed, is_refusal, error.code)
@@ -449,19 +449,6 @@ class Runner:
 
     def note_failure(self, job: Job, error: BaseException, is_of_step: bool) -> None:
         self._handler_context.note_failure(job, error, is_of_step)
-
-    def _severity(self, job: Job, error: BaseException, advice: Union[str, float, None]) -> int:
-        """Returns the level at which a failure is logged. Only the end of a job is an error, and the core logs that.
-
-        That record has the traceback too, so the one of a task's last attempt would be a repetition.
-        """
-        if not job.is_job:
-            return ERROR
-        facts = job.facts() if self._is_task and isinstance(error, Exception) else None
-        if facts is None:
-            return WARNING
-        *_, is_last_attempt, _ = facts
-        return DEBUG if is_last_attempt or advice == "never" else WARNING
 
     def _advice(self, job: Job, method: Union[Method, Hook], error: BaseException, is_refusal: bool) -> Union[str, float, None]:
         """Returns what the exception of a message, a job or a reminder means for its next attempt."""

@@ -132,6 +132,12 @@ def is_in_job() -> bool:
     return _view_of_job() is not None
 
 
+def running_job() -> str:
+    """Returns the id of the job to which the running code belongs; an empty string if there is none."""
+    facts = (job := _native_job()) and job.facts()
+    return str(facts[0]) if facts else ""
+
+
 def _view_of_job() -> Optional[View]:
     owner = running.get()
     view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner

@@ -50,6 +50,21 @@ class Definition:
         #: Its :class:`Task` without options.
         self.task: Any = None
         _quark.check_task_name(self.name)
+        if hasattr(function, "_quark_cron"):
+            self._check_needs_no_arguments()
+
+    def set_cron(self, cron: tuple[str, Optional[str]]) -> None:
+        """Takes a ``@quark.cron`` above ``@quark.task``."""
+        self._check_needs_no_arguments()
+        self.cron = cron
+
+    def _check_needs_no_arguments(self) -> None:
+        """A decorator may supply them, which only a worker can tell."""
+        try:
+            inspect.signature(self.function, follow_wrapped=False).bind()
+        except TypeError as error:
+            advice = f"give it a default, or use {self.name}.using(id=…).prepare(…).schedule(…)"
+            raise TypeError(f"@quark.cron cannot call the task {self.name}: {error}; {advice}") from None
 
     @property
     def place(self) -> str:

@@ -2,7 +2,8 @@
 
 1. A start, a signal or a cancellation returns when no job is due or running. One job runs at a time.
 2. What a job sends is only stored. The caller who waits for that job also waits for this work.
-3. The delay of a start is skipped, unless a task starts itself, directly or through others. That would never end.
+3. The delay of a start or a child is skipped, unless a task starts itself, directly or through others. That would
+   never end.
 4. ``result()`` also skips the pauses between attempts, raises for a held job, and waits for everything else by the
    real clock.
 5. A caller who comes while another waits gets a worker of its own, and waits only for its own jobs. It may be a thread
@@ -36,8 +37,8 @@ from .._silo import stores
 from .._sql import eager_store, stand_in
 from .._sql.eager_store import EagerStore
 from .._workflows.jobs import JobInfo, job_info, step_infos
-from .._workflows.step_levels import running_task
 from . import definition
+from .current import running_job
 from .eager_actors import EagerActors
 
 if TYPE_CHECKING:
@@ -116,9 +117,13 @@ class Runner:
         self._store, self._location = store, stores.Location(*store.location)
         self._lock = threading.Lock()
         self._callers, self._was_joined = 0, False
-        #: The jobs whose delays are yet to be skipped, and the tasks that have started jobs while callers wait.
-        self._new: list[str] = []
-        self._starters: set[Optional[str]] = set()
+        #: The jobs whose delays are yet to be skipped, with their starters, and the jobs that may have such children.
+        self._new: list[tuple[str, Optional[str]]] = []
+        self._parents: set[str] = set()
+        #: For each job, the one that has started it; None for a caller's, and empty for that of an actor's method.
+        self._starters: dict[str, Optional[str]] = {}
+        #: The tasks whose delays were skipped while callers wait.
+        self._skipped: set[str] = set()
         self._failures = Failures()
         self._actors = EagerActors(self._location.url, _WORKER)
         #: For each caller who waits for exceptions, the jobs that it has started.
@@ -176,13 +181,16 @@ class Runner:
 
     def _work_for(self, jobs: list[str]) -> Optional[Work]:
         with self._lock:
-            if not self.is_in_job():
-                self._new += jobs
-                return self._work(functools.partial(self._rest, jobs))
-            if self._callers and jobs:
-                self._starters.add(running_task())
-                self._new += [job for job in jobs if _quark.actor_of_job(job)[0] not in self._starters]
-        return None
+            starter = running_job() if self.is_in_job() else None
+            if starter is None or self._callers:
+                self._new += [(job, starter) for job in jobs]
+                self._starters.update({job: starter for job in jobs if job not in self._starters})
+            return self._work(functools.partial(self._rest, jobs)) if starter is None else None
+
+    def expect_delayed_child(self) -> None:
+        """Has the delays of the running job's children skipped."""
+        with self._lock:
+            self._parents.add(running_job())
 
     def is_in_job(self) -> bool:
         """Returns whether the running code belongs to one of its jobs."""
@@ -230,7 +238,7 @@ class Runner:
                 self._callers -= 1
                 is_rest_left = self._was_joined and not self._callers
                 if not self._callers:
-                    self._starters.clear()
+                    self._skipped.clear()
             await self._actors.stop_unless(lambda: self._callers > 0)
         if is_rest_left:
             await self._serve(functools.partial(self._rest, []), of_caller, place)
@@ -312,9 +320,29 @@ class Runner:
     def _skip_delays(self) -> bool:
         """Returns whether there was one."""
         with self._lock:
-            new, self._new = self._new, []
-        not_begun = [info for info in map(self._info, new) if info and info.began is None and info.ended is None]
-        return sum(self._end_wait(info.id, None) for info in not_begun) > 0
+            new, parents, self._new, self._parents = self._new, self._parents, [], set()
+        for parent in filter(self._info, parents):
+            steps = step_infos(self._location.jobs().job(parent).steps(None))
+            new += [(step.child, parent) for step in steps if step.child and not step.ended]
+        return sum(self._skip_delay(job, starter) for job, starter in new) > 0
+
+    def _skip_delay(self, job: str, starter: Optional[str]) -> bool:
+        info, task = self._info(job), _quark.actor_of_job(job)[0]
+        if info is None or info.began or info.ended or task in self._tasks_above(starter):
+            return False
+        if is_skipped := self._end_wait(job, None):
+            self._skipped.add(task)
+        return is_skipped
+
+    def _tasks_above(self, job: Optional[str]) -> Iterator[str]:
+        """Yields the tasks of a job and of its starters. Where the trail ends early, any skipped one may be above."""
+        seen = set()
+        while job and job not in seen:
+            seen.add(job)
+            yield _quark.actor_of_job(job)[0]
+            info = None if job in self._starters else self._info(job)
+            job = self._starters.get(job, info and info.parent or "")
+        yield from () if job is None else list(self._skipped)
 
     def _end_wait(self, job: str, step: Optional[str]) -> bool:
         """Returns False if it has no such wait, or a worker still holds it."""

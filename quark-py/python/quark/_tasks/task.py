@@ -301,6 +301,8 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             terms = terms.using(name, context={**added, **terms.options.get("context", {})})
             target = target._replace(terms=terms)
         terms.check(name, has_id=bool(id), is_replayed=is_in_job())
+        if "delay" in terms.options and is_in_job() and (runner := eager.runner()) is not None:
+            runner.expect_delayed_child()
         if started.get(name) is not definition:
             started[name] = definition
         return target
@@ -320,7 +322,9 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         return self._definition.kind
 
     def _quark_set_cron(self, cron: tuple[str, Optional[str]]) -> None:
-        self._definition.cron = cron
+        if self._quark_plain is not self:
+            raise TypeError(f"@quark.cron would drop the options of {self.name}.using(…); use .prepare().schedule(…)")
+        self._definition.set_cron(cron)
 
     def __copy__(self) -> "Self":
         other = object.__new__(type(self))

@@ -205,8 +205,20 @@ class Admin:
         return [Schedule(**{**row, **own}) for row, own in zip(rows, times)]
 
     def run_now(self, kind: Any, name: str = "run", *, id: Union[str, int] = "cron") -> None:
-        """Runs a schedule now, unless its last job has not ended. ``name`` is that of the method or the reminder."""
+        """Runs a schedule now, unless it is paused or its last job has not ended. ``name`` is that of the method or
+        the reminder.
+        """
         self._native.run_now(_type_name(kind), id_text(id), name)
+
+    def pause_schedule(self, kind: Any, name: str = "run", *, id: Union[str, int] = "cron") -> bool:
+        """Pauses one schedule, across deploys and edits. Its times start no job, neither now nor at the resumption.
+        A job that it has started goes on. Returns False if it was paused already.
+        """
+        return self._native.set_schedule_paused(_type_name(kind), id_text(id), name, True)
+
+    def resume_schedule(self, kind: Any, name: str = "run", *, id: Union[str, int] = "cron") -> bool:
+        """Lets it go on with its next time. Returns False if it was not paused."""
+        return self._native.set_schedule_paused(_type_name(kind), id_text(id), name, False)
 
     def limits(self) -> list[LimitUsage]:
         """Returns the keys of limits that are in use; at most 10,000."""

@@ -65,6 +65,8 @@ class Schedule(NamedTuple):
     skipped: int
     #: Why it is no longer called.
     error: Optional[str]
+    #: Whether an operator has paused it. `next` is then the time that it would have if it were resumed now.
+    is_paused: bool = False
 
 
 class LimitUsage(NamedTuple):

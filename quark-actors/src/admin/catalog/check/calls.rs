@@ -52,7 +52,7 @@ impl StoredCall {
 
     /// Returns `None` for a reminder that no worker calls, and for one that comes and goes with the code that declares it.
     fn of_reminder(actor: &ActorKey, reminder: &Reminder) -> Option<Self> {
-        if !reminder.problem.is_empty() || declared_crons::shown(&reminder.name) != reminder.name.as_str() {
+        if reminder.has_failed() || declared_crons::shown(&reminder.name) != reminder.name.as_str() {
             return None;
         }
         let (_, method) = Cron::split(&reminder.method).ok()?;

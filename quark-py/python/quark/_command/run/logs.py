@@ -55,5 +55,6 @@ def unless_program_configures(verbose: int, name: str) -> Iterator[None]:
 
 
 def follow_tasks(verbose: int) -> None:
-    """Has each event of a task logged in one line. Starts and successes are for a person who watches."""
-    _quark.log_tasks(verbose > 0 or sys.stderr.isatty())
+    """Has the starts and successes of tasks logged too, for a person who watches."""
+    if verbose or sys.stderr.isatty():
+        _quark.follow_tasks()

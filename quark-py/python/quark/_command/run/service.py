@@ -59,6 +59,15 @@ class Service(NamedTuple):
             print_program_error(error)
             return 1
 
+    def try_import(self) -> int:
+        """Only imports the program. Returns the exit code."""
+        try:
+            discovery.Program(self.targets)
+        except discovery.ProgramError as error:
+            print_program_error(error)
+            return 1
+        return 0
+
     async def _live(
         self, program: discovery.Program, settings: Settings, of_pool: Optional[keeper.Keeper], manager: Manager, after_loop: contextlib.ExitStack
     ) -> int:

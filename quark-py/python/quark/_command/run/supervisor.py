@@ -32,9 +32,9 @@ _WORKER = f"import sys; sys.path[:] = filter(None, sys.path); from {__package__}
 
 
 class _Worker:
-    """The process of one silo."""
+    """The process of one silo. Without a `name`, it only imports the program, and ends."""
 
-    def __init__(self, service: Service, variables: Dict[str, str], greets: bool, name: str) -> None:
+    def __init__(self, service: Service, variables: Dict[str, str], greets: bool, name: Optional[str]) -> None:
         self._socket, theirs = socket.socketpair()
         self._socket.setblocking(False)
         self._said = ""
@@ -105,6 +105,9 @@ class Supervisor:
         self._workers: List[_Worker] = []
         #: The workers that an update has yet to replace.
         self._outdated: List[_Worker] = []
+        #: Tries the import of the new program, which precedes an update.
+        self._trial: Optional[_Worker] = None
+        self._needs_trial = self._has_failed_trial = False
         #: By index, the exit codes of the workers whose last start has failed.
         self._failed: Dict[int, int] = {}
         self._ends_with_terminal = _has_terminal() and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN
@@ -127,7 +130,7 @@ class Supervisor:
                         time.sleep(_POLL)
             return 0
         finally:
-            for worker in self._workers:
+            for worker in filter(None, [*self._workers, self._trial]):
                 worker.process.kill()
 
     def _serve(self) -> Optional[int]:
@@ -170,15 +173,29 @@ class Supervisor:
 
     def _update(self) -> None:
         """Stops the next outdated worker, if all serve. So a program that does not start takes only one of them."""
-        if self._outdated and all(worker.serves() for worker in self._workers):
+        if self._outdated and self._is_importable() and all(worker.serves() for worker in self._workers):
             worker = self._outdated.pop(0)
             if worker in self._workers:
                 log.info("updating worker %d of %d", self._workers.index(worker) + 1, len(self._workers))
                 worker.stop()
 
+    def _is_importable(self) -> bool:
+        """Returns true once a trial has imported the program. One that has failed is repeated."""
+        if self._trial is not None and (ended_for := self._trial.ended_for()) is not None:
+            self._has_failed_trial = self._trial.process.returncode != 0
+            self._needs_trial |= self._has_failed_trial and ended_for >= _RESTART_PAUSE
+        if self._needs_trial:
+            if self._trial is not None:
+                self._trial.process.kill()
+                self._trial.process.wait()
+            self._needs_trial, self._trial = False, _Worker(self._service, self._silos[0], False, None)
+        return self._trial is not None and self._trial.ended_for() is not None and self._trial.process.returncode == 0
+
     def _report(self) -> None:
         """A worker that does not start is in no cluster, so another one names it."""
         problem = ""
+        if self._has_failed_trial:
+            problem = "the new program cannot be imported, so the workers keep the old one; the log of `quark run` has the reason"
         for index, code in sorted(self._failed.items())[:1]:
             name = self._silos[index]["QUARK_SILO_ID"]
             problem = f"the worker {name} does not start, and ends with the code {code}; the log of `quark run` has the reason"
@@ -189,7 +206,7 @@ class Supervisor:
     def _reap_orphans(self) -> None:
         """As process 1, the supervisor adopts what its workers leave behind."""
         if sys.platform == "linux":
-            workers = {worker.process.pid for worker in self._workers}
+            workers = {worker.process.pid for worker in filter(None, [*self._workers, self._trial])}
             with contextlib.suppress(ChildProcessError):
                 while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid not in workers:
                     os.waitpid(ended.si_pid, 0)
@@ -224,7 +241,7 @@ class Supervisor:
         if self._ends_with_terminal and not _has_terminal():
             self._signalled_at = self._signalled_at or time.monotonic()
         else:
-            self._outdated = list(self._workers)
+            self._outdated, self._needs_trial = list(self._workers), True
 
     def _signalled(self, number: int, frame: Optional[FrameType]) -> None:
         if self._signalled_at is None:

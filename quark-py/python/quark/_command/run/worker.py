@@ -30,5 +30,7 @@ def _run(options: Options) -> int:
             with contextlib.suppress(OSError):
                 supervisor.send(state.encode())
 
+        if name is None:
+            processes.end(Service._make(service).try_import())
         foreign = {one for one in hazards.descriptors() if one.number != descriptor}
         return Service._make([*service[:-1], Launch(*service[-1])]).run(Manager(tell, lambda: processes.end(1), supervisor, greets, name), foreign)

@@ -133,6 +133,12 @@ class Operations:
             "run-now": self._logged(
                 "ran", lambda query: admin.run_now(query["subject"], query["name"], id=query["id"])
             ),
+            "pause-schedule": self._logged(
+                "paused", lambda query: admin.pause_schedule(query["subject"], query["name"], id=query["id"])
+            ),
+            "resume-schedule": self._logged(
+                "resumed", lambda query: admin.resume_schedule(query["subject"], query["name"], id=query["id"])
+            ),
             "forget": self._forget,
         }
 

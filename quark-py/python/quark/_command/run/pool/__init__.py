@@ -27,6 +27,8 @@ from .messages import Welcome
 
 #: The seconds for which a task waits after no process could be started for it.
 _PAUSE = 5.0
+#: The seconds for which a process may load its program before its worker is degraded.
+_LONGEST_START = 300
 
 log = Log("quark.task")
 
@@ -74,7 +76,7 @@ class Pool:
     def run(self, runner: Runner, job: Job) -> Optional[Job]:
         """Runs a task, on the thread that would otherwise run its code. Returns the next job, as `Runner` does."""
         try:
-            child = self._take()
+            child = self._take(job)
         except OSError as error:
             log.warning("%s waits, because no process can be started for it: %s", runner.actor_type, error)
             job.advise(_PAUSE)
@@ -84,13 +86,15 @@ class Pool:
         finally:
             self._put_back(child, runner.actor_type)
 
-    def _take(self) -> Child:
+    def _take(self, job: Job) -> Child:
         """There may be more tasks than slots, because one that waits gives up its slot before its process."""
         while True:
             with self._lock:
                 is_new = not self._idle
                 child = self._new_child() if is_new else self._idle.pop()
                 self._busy.add(child)
+            if child.is_new:
+                job.excuse_delay(_LONGEST_START)
             if child.is_ready():
                 return child
             ending = child.kill()

@@ -76,6 +76,11 @@ class Child:
             self._channel.send(welcome)
         threading.Thread(target=self._watch, name="quark-pool", daemon=True).start()
 
+    @property
+    def is_new(self) -> bool:
+        """Whether `is_ready` may have to wait."""
+        return not self._has_started
+
     def is_ready(self) -> bool:
         """Waits for its start. Returns whether it can run a task."""
         if not self._has_started:
