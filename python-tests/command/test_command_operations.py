@@ -273,6 +273,17 @@ def test_a_schedule_that_no_silo_runs_is_named_as_overdue(storage):
     assert "is overdue" in printed("schedules", "--storage", storage)
 
 
+async def test_the_server_of_the_page_pauses_and_resumes_a_schedule(storage):
+    async with silo_on(storage, [Billing]) as silo:
+        with web(silo, storage) as server:
+            shop = await asyncio.to_thread(Shop, silo, server)
+            await asyncio.to_thread(until, Admin(storage, CLUSTER).schedules)
+            for change, is_paused in (("pause-schedule", True), ("resume-schedule", False)):
+                answer = await asyncio.to_thread(shop.post, change, subject="Billing", id="cron", name="settle")
+                assert answer[0] == 200, answer
+                assert [one["is_paused"] for one in shop.get("schedules")["schedules"]] == [is_paused]
+
+
 @in_browser
 async def test_in_a_browser_a_schedule_is_paused_and_resumed(storage, tmp_path):
     async with Browser(tmp_path / "browser") as browser, silo_on(storage, [Billing]) as silo:
