@@ -392,7 +392,7 @@ async def test_a_schedule_shows_its_runs_and_skipped_times_and_runs_now(quark_cl
         await until("it runs", lambda: runs)
         await quark_cluster.advance(hours=48)
         [after] = await admin.schedules(Nightly)
-        assert after.skipped == 2 and after.last < before.next < after.next
+        assert after.skipped == 2 and before.next <= after.last < after.next
         with pytest.raises(quark.InvalidArgumentError, match="has not ended"):
             await admin.run_now(Nightly, "settle")
         await silo.job(after.open_job).signal("the file")

@@ -278,7 +278,7 @@ async def test_a_job_resumes_without_a_step_that_is_given_up_and_repeats_no_step
         events.append("beside")
         await asyncio.sleep(1.5)
 
-    @quark.task(grace=0.1, retry=quark.Retry(attempts=1), if_interrupted="fail")
+    @quark.task(grace=0.1, retry=quark.Retry(attempts=1), if_interrupted="repeat" if reason == "timeout" else "fail")
     async def flow() -> list:
         stuck = quark.step("stuck", hang)
         stuck = stuck.timeout(0.5) if reason == "timeout" else asyncio.wait_for(stuck, 0.5)

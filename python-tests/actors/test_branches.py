@@ -22,8 +22,8 @@ class Supplier(quark.Actor):
         return seconds
 
 
-async def statuses(silo):
-    job = await quark.last_job(silo.actor(Flow, "a").run)
+async def statuses(silo, method="run"):
+    job = await quark.last_job(getattr(silo.actor(Flow, "a"), method))
     return {step.name: step.status for step in await job.steps()}
 
 
@@ -297,7 +297,7 @@ async def test_a_run_that_leaves_out_stored_steps_says_so_once_and_goes_on(quark
     for flow in flows:
         await flow.approve("ann")
     await quark_cluster.advance(hours=1)
-    assert await statuses(silo) == {"check": "skipped", "approved": "skipped", "first night": "waiting"}
+    assert await statuses(silo, "run_leniently") == {"check": "skipped", "approved": "skipped", "first night": "waiting"}
     await quark_cluster.advance(days=3)
     await until("it is logged", lambda: skip_warnings(caplog))
     [warning] = skip_warnings(caplog)
@@ -316,9 +316,9 @@ async def test_a_skipped_step_that_a_later_run_comes_to_is_not_run_again(quark_c
     await quark_cluster.advance(hours=1)
     gate("deployed").set()
     await quark_cluster.advance(days=1)
-    assert await statuses(silo) == {"old": "skipped", "night": "skipped", "new": "waiting"}
+    assert await statuses(silo, "run_leniently") == {"old": "skipped", "night": "skipped", "new": "waiting"}
     await quark_cluster.advance(days=1)
-    assert (await statuses(silo), runs) == ({"old": "done", "night": "done", "new": "done"}, ["old"])
+    assert (await statuses(silo, "run_leniently"), runs) == ({"old": "done", "night": "done", "new": "done"}, ["old"])
 
 
 async def test_the_next_attempt_of_a_step_waits_again_where_the_last_has_timed_out(quark_cluster, silo):

@@ -105,7 +105,7 @@ async def test_setting_the_same_cron_text_again_neither_puts_off_nor_repeats_a_c
         assert len(set(calls)) == len(calls) == 3 and calls == await silo.actor(Diary, "1").calls()
 
 
-async def test_a_reminder_that_repeats_starts_no_job_while_its_last_one_has_not_ended(cluster):
+async def test_the_jobs_of_a_reminder_that_repeats_follow_each_other_and_lose_no_time(cluster):
     async with cluster.silo("a", actors=[Diary]) as silo:
         first = (quark.now() + timedelta(days=1)).replace(hour=3, minute=0, second=0, microsecond=0)
         await silo.actor(Diary, "1").follow("_slow", "0 3 * * *")
@@ -114,7 +114,7 @@ async def test_a_reminder_that_repeats_starts_no_job_while_its_last_one_has_not_
             await cluster.settle()  # The clock waits only a moment for the first step of a job.
             await cluster.advance(days=1)
         await cluster.settle()
-        assert await silo.actor(Diary, "1").calls() == [first + timedelta(days=days) for days in (0, 2, 4)]
+        assert await silo.actor(Diary, "1").calls() == [first + timedelta(days=days) for days in range(4)]
 
 
 async def test_the_job_of_a_reminder_that_comes_once_waits_for_the_last_one(cluster):

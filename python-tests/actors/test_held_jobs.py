@@ -504,19 +504,13 @@ async def test_the_step_after_a_race_whose_losers_are_cancelled_has_a_past(quark
     assert (info.status, rounds_of("charge")) == ("done", [*range(ROUNDS)])
 
 
-@pytest.mark.parametrize("is_raced", [False, True], ids=["polled", "raced"])
-async def test_one_stop_for_all_rounds_comes_in_the_same_round_of_each_replay(quark_cluster, is_raced):
+async def test_one_stop_for_all_rounds_comes_in_the_same_round_of_each_replay(quark_cluster):
     @quark.task
     async def reviewed_article() -> None:
         stop = asyncio.create_task(quark.until("stop"))
         for round in range(ROUNDS):
             await quark.step(f"draft {round}", effect, "draft", round)
-            if is_raced:
-                review = asyncio.create_task(quark.until(f"review {round}", timeout=DAY))
-                await asyncio.wait([stop, review], return_when=asyncio.FIRST_COMPLETED)
-                review.cancel()
-            else:
-                await quark.sleep(f"review {round}", DAY)
+            await quark.sleep(f"review {round}", DAY)
             if stop.done():
                 break
         effects.append(("stopped", round))

@@ -213,7 +213,9 @@ async def test_a_forced_retry_lets_a_job_go_on_after_a_deploy_has_removed_its_wa
     await quark_cluster.advance(60)
     scripts["a"] = ship
     await quark_cluster.advance(60)
-    assert await job.status() == "waiting"
+    await asyncio.to_thread(_quark.Store(storage, "quark").jobs().job(job.id).retry, None, True)
+    await quark_cluster.advance(60)
+    assert '"ship" is new' in str((await job.info()).error), "only a held job is forced past its stored steps"
     assert await retried(quark_cluster, storage, job, force=True) == "shipped"
 
 

@@ -36,7 +36,9 @@ class World:
 
 
 async def live(case: str, label: str) -> None:
-    state = case.partition("/")[0] if label == "old" and not World.is_fixed else ""
+    state = case.partition("/")[0] if label == "old" else ""
+    if World.is_fixed and state not in ("waiting", *OWED):
+        state = ""
     if state == "running":
         await World.released[case].wait()
     elif state in ("waiting", *OWED):
@@ -53,7 +55,7 @@ async def live(case: str, label: str) -> None:
 ONCE = quark.Retry(attempts=1)
 usual = quark.task(name="life_usual", retry=ONCE)(live)
 without_worker = quark.task(name="life_without_worker")(live)
-limited = quark.task(name="life_limited", timeout=60)(live)
+limited = quark.task(name="life_limited", timeout=60, strict=False)(live)  # The fix removes its sleep.
 
 
 def task_of(case, **options):

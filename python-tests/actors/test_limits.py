@@ -97,7 +97,7 @@ async def test_a_job_that_fails_just_as_it_gets_a_place_does_not_keep_that_durin
         raise quark.RetryLater(after=3600)
 
     async def script(self):
-        await asyncio.gather(quark.step("hold", work, "slow").limit(one), fail(int(self.id[2:])))
+        await asyncio.gather(quark.step("hold", work, "hold").limit(one), fail(int(self.id[2:])))
 
     for milliseconds in range(30):
         await started(shop, script, f"a-{milliseconds}")

@@ -144,7 +144,7 @@ async def test_a_def_job_that_runs_on_after_a_move_can_be_cancelled_by_its_handl
         @quark.job
         def upload(self) -> None:
             runs.append("begins")
-            with pytest.raises(quark.CallCancelledError):
+            with pytest.raises(asyncio.CancelledError):
                 while not gate("open").wait(0.01):
                     self.silo.blocking.actor(Box, "other").texts()
             runs.append("is stopped")

@@ -254,6 +254,34 @@ async def test_other_arguments_in_the_past_hold_the_job(quark_cluster, kind, is_
     assert runs == ["0"]
 
 
+@pytest.mark.parametrize("kind", ["async", "def"])
+async def test_the_cancellation_of_a_job_that_a_request_holds_does_not_make_that_and_cleans_up(kind):
+    tokens = map(str, itertools.count())
+
+    async def on_the_loop() -> None:
+        try:
+            await recorded_mail.astart(next(tokens))
+            await quark.until("go")
+        finally:
+            await recorded_mail.astart("released")
+
+    def on_a_thread() -> None:
+        try:
+            recorded_mail.start(next(tokens))
+            quark.until("go").blocking()
+        finally:
+            recorded_mail.start("released")
+
+    drifts = quark.task(on_the_loop if kind == "async" else on_a_thread)
+    async with Cluster() as cluster, cluster.silo("a", tasks=[drifts, recorded_mail]):
+        job = await drifts.astart()
+        await cluster.advance(days=1)
+        assert "is new or has other arguments" in (await job.info()).error
+        await job.cancel()
+        await cluster.advance(days=1)
+        assert (await job.status(), runs) == ("cancelled", ["0", "released"])
+
+
 async def test_force_lets_a_new_request_in_the_past_be_made(quark_cluster):
     texts = ["old"]
 

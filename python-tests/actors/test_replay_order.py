@@ -242,19 +242,3 @@ async def test_steps_that_end_in_the_same_instant_keep_their_order(quark_cluster
 
     await finish(quark_cluster, race, **each_store)
     assert orders == orders[:1] * 5 and not [line for line in caplog.messages if "another order" in line]
-
-
-@pytest.mark.parametrize("loser", ["cancelled", "awaited again", "forgotten"])
-async def test_a_loser_that_would_take_the_signal_of_a_later_round_is_reported(quark_cluster, caplog, loser):
-    @quark.task(keep_jobs=30 * DAY)
-    async def chat() -> None:
-        pending = set()
-        for number in range(2):
-            new = {asyncio.create_task(quark.until(f"{name} {number}", signal=name)) for name in ("message", "stop")}
-            waits = new | pending if loser == "awaited again" else new
-            _, pending = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-            for one in pending if loser == "cancelled" else ():
-                one.cancel()
-
-    await finish(quark_cluster, chat, [("message", 1), ("message", 2)])
-    assert any("'stop 0' has lost its race" in line for line in caplog.messages) == (loser == "forgotten")

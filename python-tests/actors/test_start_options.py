@@ -75,7 +75,7 @@ async def test_no_start_is_skipped_for_a_task_that_has_expired(quark_cluster, ea
         first = await note.using(id=1).astart("waits")
         await eventually(lambda: first.steps())
         for way in ("skip", "replace"):
-            late = await note.using(id=way, delay=3600, expires=PAST).astart("late")
+            late = await note.using(id=way, queue="nobody", expires=PAST).astart("late")
             new = await note.using(id=way, if_exists=way).astart(way)
             assert new.id != late.id and await new.result(LIMIT) == {}
             assert await has_expired(late)
@@ -89,7 +89,7 @@ async def test_a_replacement_brings_its_own_expiry_and_context(quark_cluster, no
         lost = await debounced.using(id=2).astart("old")
         await quark_cluster.advance(seconds=30)
         await debounced.using(id=1, context={"new": "2"}).astart("new")
-        await debounced.using(id=2, expires=PAST).astart("late")
+        await debounced.using(id=2, delay=0, expires=PAST).astart("late")
         await quark_cluster.advance(seconds=70)
         assert await kept.result(LIMIT) == {"new": "2"}
         assert await has_expired(lost) and runs == ["new"]
@@ -281,7 +281,7 @@ async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):
         ({"expires": datetime(2030, 1, 1)}, quark.InvalidArgumentError, r"expires=datetime.*needs a time zone"),
         ({"expires": -1}, quark.InvalidArgumentError, "expires=0: must be above 0"),
         ({"expires": "soon"}, TypeError, "expires='soon'"),
-        ({"expires": 5, "delay": 60}, quark.InvalidArgumentError, "expires=5: must be later than the end of the delay"),
+        ({"expires": PAST, "delay": PAST}, quark.InvalidArgumentError, "expires=2020.*must be later than the end of the delay"),
         ({"queue": ""}, quark.InvalidArgumentError, 'queue="": must not be empty'),
         ({"queue": "ä" * 128}, quark.InvalidArgumentError, "queue=.*is 256 bytes long, the limit is 255"),
         ({"queue": 7}, TypeError, "queue=7: must be str"),

@@ -37,6 +37,10 @@ pub(crate) fn recall(job: &Arc<Delivery>, level: Level, request: &Asked<'_>) -> 
         Recalled::Known(answer) => Recall::Known(answer),
         Recalled::New(record) => Recall::New(Box::new(move |answer| journal.answer(level, record, answer))),
         Recalled::InPast(_) if journal.is_leaving() => Recall::Known(Err(job.cancelled_error())),
+        Recalled::InPast(_) if journal.replays_for_clean_up() => {
+            job.revoke();
+            Recall::Held(Box::pin(std::future::ready(job.cancelled_error())))
+        }
         Recalled::InPast(newest) => {
             journal.set_activity(level.step(), Activity::Halted);
             job.hold(format!(

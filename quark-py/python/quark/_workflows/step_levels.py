@@ -62,8 +62,6 @@ class OpenWait(NamedTuple):
 
     name: str
     kind: str
-    #: Its task runs nothing else.
-    is_alone: bool
 
 
 class Level:
@@ -175,12 +173,12 @@ class Level:
     def forgotten_wait(self, *callers: Optional[int]) -> Optional[str]:
         """Returns why these tasks must begin no step: their ``asyncio.wait`` has left something open that goes on.
 
-        A child that only takes longer than another one does no harm, and neither does a sleep within a coroutine.
+        What has only lost does no harm, unless it can take a signal that nobody will read.
         """
         self.left_pending = {task: left for task, left in self.left_pending.items() if not task.done()}
         for task, left in self.left_pending.items():
             if left.caller in callers and (wait := self.waits.get(task)) and self.stays_in_step(task):
-                if left.has_timed_out or wait.kind != "child" and (wait.is_alone or "sleep" not in wait.kind):
+                if left.has_timed_out or wait.kind in ("signal", "race"):
                     return (
                         f"asyncio.wait at {left.line} has left {wait.name!r} open, and the job goes on beside it; "
                         "cancel that task first, or use timeout= or quark.race"

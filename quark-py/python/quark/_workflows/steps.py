@@ -260,7 +260,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                 if self._plan.is_in_branch or step.finish() is not None:
                     self._level.enter_race(task, _new_races)
                 if self._waits:
-                    self._level.waits[task] = OpenWait(self._plan.name, self._plan.kind, task.get_coro() is self)
+                    self._level.waits[task] = OpenWait(self._plan.name, self._plan.kind)
                     task.get_loop().call_soon(self._look_for_timer, task, context=contextvars.Context())
                 report: _Report = False
                 while True:

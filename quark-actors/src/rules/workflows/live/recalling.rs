@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quark_core::Result;
 
 use super::{Inner, Journal, Stage};
+use crate::rules::workflows::clean_up::Phase;
 use crate::rules::workflows::entries::Entry;
 use crate::rules::workflows::open_steps::Level;
 use crate::rules::workflows::path::StepPath;
@@ -33,13 +34,15 @@ impl Journal {
         };
         let Some(path) = path else { return Recalled::Unrecorded };
         let digests = digests();
-        let Inner { open, requests, entries, verdict, .. } = &mut *self.lock();
+        let Inner { open, requests, entries, verdict, clean_up, .. } = &mut *self.lock();
         if let Some(record) =
             requests.take((&path, level), digests, |step| open.has_come_to(level.step(), step))
         {
             return record.answer().map_or(Recalled::New(record), Recalled::Known);
         }
-        let past = open.past_within(level.step(), entries).filter(|_| is_strict && !verdict.is_given());
+        // With a verdict, a run must still get to its steps with an undo, and to the end of its clean-up.
+        let may_stop = !verdict.is_given() || clean_up.phase == Phase::Replaying && entries.is_settled();
+        let past = open.past_within(level.step(), entries).filter(|_| is_strict && may_stop);
         // A step that has begun is beside the request, although its level may not have arrived at it yet.
         let newest = past.and_then(|past| past.newest().cloned());
         if let Some(newest) = newest.filter(|step| !open.has(step) && entries.follows_recorded_requests(step))
