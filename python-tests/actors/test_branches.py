@@ -305,6 +305,22 @@ async def test_a_run_that_leaves_out_stored_steps_says_so_once_and_goes_on(quark
     assert runs == ["check", "check", "ship", "ship"]
 
 
+async def test_a_job_that_finds_in_the_state_that_it_need_not_wait_is_not_held(quark_cluster, silo):
+    async def script(self):
+        await quark.step("check", work, "check")
+        if not self.state.approver:
+            await quark.until("approved", lambda: self.state.approver)
+        await quark.step("ship", work, "ship")
+        await quark.sleep("night", DAY)
+        return "done"
+
+    flow = await start(silo, script)
+    await quark_cluster.advance(hours=1)
+    await flow.approve("ann")
+    await quark_cluster.advance(days=2)
+    assert (results, runs) == (["done"], ["check", "ship"])
+
+
 async def test_a_skipped_step_that_a_later_run_comes_to_is_not_run_again(quark_cluster, silo):
     async def script(self):
         if gate("deployed").is_set():

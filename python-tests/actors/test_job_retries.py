@@ -206,7 +206,7 @@ async def test_a_forced_retry_lets_a_job_go_on_after_a_deploy_has_removed_its_wa
         return await quark.step("ship", work, "ship", "shipped")
 
     async def approve_and_ship(self):
-        await quark.until("approved", lambda: self.state.approver)
+        await quark.until("approved", signal="approval")
         return await ship(self)
 
     job = await started(shop, approve_and_ship)

@@ -321,8 +321,8 @@ async def test_a_child_wakes_its_parent_after_a_kill_and_is_started_once(quark_c
 @pytest.mark.parametrize("is_cancelled", [False, True])
 async def test_only_a_cancellation_and_not_the_end_of_a_child_shortens_the_pause_of_a_job(quark_cluster, each_store, is_cancelled):
     async def fail_once():
+        await quark.sleep("moment", 1)
         if len(runs) == 1:
-            await quark.sleep("moment", 1)
             raise quark.RetryLater(after=3600)
 
     async def parent(self):

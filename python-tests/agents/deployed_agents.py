@@ -152,7 +152,10 @@ class Shop:
         """Waits until the job has ended, or is in another wait than this one."""
 
         async def rests():
-            await self.cluster.settle()
+            try:
+                await self.cluster.settle()
+            except quark.HandlerFailedError as error:
+                assert " is held: " in str(error)
             waits = [step.name for step in await self.job.steps() if step.status == "waiting"]
             is_held = (await self.job.info()).waits_for == "a rollback or a fix"
             return is_held or set(waits) - {after, "reminded"} or await self.job.status() in ("done", "failed")

@@ -59,7 +59,7 @@ async def test_open_approvals_keep_waiting_after_a_deploy_that_drops_the_rule(sh
     assert (await shop.finish(), shop.paid) == (f"{DENIED}|{DENIED}", [])
 
 
-async def test_a_handler_that_leaves_out_its_wait_fails_the_job_until_it_is_taken_back(shop, begin):
+async def test_a_handler_that_leaves_out_its_wait_holds_the_job_until_it_is_taken_back(shop, begin):
     shop.rounds = [BOTH]
     await shop.deploy(shop.agent("handler", BOTH))
     await shop.decide("small", "no")
@@ -193,7 +193,7 @@ async def test_a_tool_that_a_crash_has_interrupted_needs_the_approval_that_it_no
     assert (await shop.finish(), shop.paid) == (outcome, paid)
 
 
-async def test_a_hook_that_leaves_out_its_wait_fails_the_job(shop):
+async def test_a_hook_that_leaves_out_its_wait_holds_the_job(shop):
     async def hook(context, *, call, tool_def, args):
         if not await ask(context.deps, call.tool_call_id):
             raise ToolFailed("denied")

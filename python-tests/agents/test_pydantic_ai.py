@@ -268,12 +268,12 @@ without_restarts = pytest.mark.parametrize("world", [False], indirect=True)
 @without_restarts
 @pytest.mark.parametrize("options", [{}, {"log": "chunks"}], ids=["whole", "streamed"])
 @pytest.mark.parametrize("tools", [[], [Tool(pay_cents, name="pay")]], ids=["removed", "other arguments"])
-async def test_a_deploy_that_no_longer_takes_a_stored_tool_call_fails_the_job_until_it_is_taken_back(world, tools, options):
+async def test_a_deploy_that_no_longer_takes_a_stored_tool_call_holds_the_job_until_it_is_taken_back(world, tools, options):
     requests = []
     model = calling(("pay", {"euros": 3}), requests=requests)
     old, new = (then_sleeping((agent_of(model, *given, **options), "go")) for given in ([pay], tools))
     job = await deployed(world, old, new)
-    with pytest.raises(quark.JobFailed, match="'a: model 1' has called the tool 'pay', which is gone or no longer takes"):
+    with pytest.raises(quark.HandlerFailedError, match="is held: 'a: model 1' has called the tool 'pay', which is gone or no longer takes"):
         await world.finish(job)
     Runner.works["1"] = old
     await asyncio.to_thread(job._find().retry, None, False)  # As `quark jobs retry` does.
@@ -300,22 +300,22 @@ async def test_a_rejected_tool_call_stays_rejected_after_a_deploy_that_would_tak
 
 @without_restarts
 @pytest.mark.parametrize("kinds", [(int, List[int]), (List[int], int)], ids=["was taken", "was rejected"])
-async def test_a_deploy_that_judges_a_stored_output_otherwise_fails_the_job(world, kinds):
+async def test_a_deploy_that_judges_a_stored_output_otherwise_holds_the_job(world, kinds):
     async def respond(messages, info):
         return ModelResponse([ToolCallPart("final_result", {"response": 1 if len(messages) == 1 else [2]})])
 
     agents = [Agent(FunctionModel(respond), name="a", output_type=kind, capabilities=[QuarkDurability()]) for kind in kinds]
     job = await deployed(world, *(then_sleeping((agent, "go")) for agent in agents))
-    with pytest.raises(quark.JobFailed, match="'final_result'"):
+    with pytest.raises(quark.HandlerFailedError, match="is held: .*'final_result'"):
         await world.finish(job)
 
 
 @without_restarts
-async def test_a_deploy_that_adds_a_run_before_an_old_one_fails_the_job(world):
+async def test_a_deploy_that_adds_a_run_before_an_old_one_holds_the_job(world):
     requests = []
     agent = agent_of(calling(requests=requests))
     job = await deployed(world, then_sleeping((agent, "old")), then_sleeping((agent, "new"), (agent, "old")))
-    with pytest.raises(quark.JobFailed, match="'a: model 1' was stored for the prompt of this run, but an earlier run has taken it"):
+    with pytest.raises(quark.HandlerFailedError, match="is held: 'a: model 1' was stored for the prompt of this run, but an earlier run has taken it"):
         await world.finish(job)
     assert requests == [1]
 
@@ -579,7 +579,7 @@ async def test_a_cancel_interrupts_the_model(world):
 
 
 @pytest.mark.parametrize("world", [False], indirect=True)  # A timeout is a race, which restart_jobs rightly reports.
-async def test_the_timeout_of_a_run_counts_from_its_first_beginning(world):
+async def test_the_timeout_of_a_run_that_ends_its_replay_early_holds_the_job(world):
     async def wait() -> None:
         await quark.sleep("night", 600)
 
@@ -588,9 +588,9 @@ async def test_the_timeout_of_a_run_counts_from_its_first_beginning(world):
     async def work(actor):
         with pytest.raises(RunTimedOut):
             await agent.run("go", timeout=300)
-        return "late"
 
-    assert await world.run(work) == "late"
+    with pytest.raises(quark.HandlerFailedError, match="is held: its code ends before the stored step"):
+        await world.run(work)
 
 
 @pytest.mark.parametrize(

@@ -44,8 +44,8 @@ async def test_it_finds_the_store_of_the_program_and_exits_with_1_for_a_finding(
     (tmp_path / "renamed.py").write_text(PROGRAM.format(step="debit"))
 
     renamed = check(tmp_path, "renamed")
-    lines = ["1 job of subscription would begin a new step or wait", f"    such as {job.id}: debit"]
-    assert (renamed.returncode, renamed.stderr, renamed.stdout.splitlines()[:2]) == (1, "", lines)
+    assert (renamed.returncode, renamed.stderr) == (1, "")
+    assert renamed.stdout.startswith(f'1 job of subscription would be held\n    such as {job.id}: "debit" is new')
 
     screen, terminal = (open(end, "r+b", buffering=0) for end in pty.openpty())
     with screen, terminal:

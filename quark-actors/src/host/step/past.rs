@@ -86,7 +86,7 @@ impl Shared {
         let (journal, level) = (self.journal(), self.steps.level().step());
         let is_sequential = match (&arrival, self.plan.if_past) {
             (Arrival::Past { .. }, _) | (Arrival::InBranch, Some(_)) => return Ok(arrival),
-            (_, None) if !self.job().is_strict() => return Ok(arrival),
+            (_, None) if !self.is_strict() => return Ok(arrival),
             (arrival, _) => matches!(arrival, Arrival::Present),
         };
         let patience = if self.clock().is_test_clock() { SLOW_TEST_REPLAY } else { SLOW_REPLAY };
@@ -103,6 +103,12 @@ impl Shared {
         let Some(newest) = missing else { return Ok(arrival) };
         journal.put_in_past(self.number);
         Ok(Arrival::Past { newest })
+    }
+
+    /// A new wait for a signal may be a stored one that was renamed.
+    fn is_strict(&self) -> bool {
+        let is_signal = matches!(self.plan.kind, StepKind::Signal(_));
+        if is_signal { self.job().is_strict() } else { self.job().must_reach_stored_steps() }
     }
 
     /// A sleep stores no outcome. If a deploy has made something else of it, it must not begin anew.
@@ -145,7 +151,7 @@ impl Shared {
                 return Ok(true);
             }
             Some(IfPast::Run) => {}
-            _ if self.job().is_strict() || skips > 0 => {
+            _ if self.is_strict() || skips > 0 => {
                 let missing = journal.oldest_unreached(&self.path.outer()).unwrap_or_else(|| newest.clone());
                 let reason = format!(
                     "\"{}\" is new, but the replay has not reached the stored step \"{missing}\". After a deploy, restore the old steps, or give an added one if_past. Other causes are data that are read outside of a step, and a step in `finally` or `except` before a retry. `quark jobs retry --force` runs it, even if it was only renamed",
@@ -184,7 +190,9 @@ impl Shared {
         if let Some(reason) = uncaught {
             return Some(Misfit::Holds(reason));
         }
-        let reason = journal.misfit_of_ending(self.number, error, self.job().is_strict());
+        let is_strict =
+            if error.is_some() { self.job().is_strict() } else { self.job().must_reach_stored_steps() };
+        let reason = journal.misfit_of_ending(self.number, error, is_strict);
         let is_retried = matches!(report, Report::Failed(_)) && self.clock().dry_run().is_none();
         reason.filter(|_| !is_cut_short()).map(if is_retried { Misfit::FailsInPast } else { Misfit::Holds })
     }

@@ -281,7 +281,8 @@ impl Delivery {
         if let Some(reason) = error.and_then(|error| journal.misfit_of_error(JOB, error)) {
             return Some(Event::Halted(Halt::Journal(reason)));
         }
-        let reason = journal.misfit_of_ending(JOB, error, self.is_strict())?;
+        let is_strict = if error.is_some() { self.is_strict() } else { self.must_reach_stored_steps() };
+        let reason = journal.misfit_of_ending(JOB, error, is_strict)?;
         let is_retried =
             matches!(event, Event::Failed(_)) && self.context.options().clock.dry_run().is_none();
         Some(if is_retried { Event::FailsInPast(reason) } else { Event::Halted(Halt::Journal(reason)) })
@@ -289,6 +290,13 @@ impl Delivery {
 
     pub(crate) fn is_strict(&self) -> bool {
         self.context.operations().is_strict(self.work.method())
+    }
+
+    /// Returns true if the run must not go on before its stored steps. The job of an actor may look at the state before it waits for
+    /// that, and so leave out a wait whose condition has come true.
+    pub(crate) fn must_reach_stored_steps(&self) -> bool {
+        let only_waits = || self.journal.as_ref().is_some_and(|journal| journal.has_only_waits_ahead());
+        self.is_strict() && (self.context.is_task() || !only_waits())
     }
 
     /// Returns true for the error of a step that could leave the method only when a suspension had ended the job's other threads.

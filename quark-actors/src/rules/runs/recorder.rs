@@ -32,7 +32,7 @@ impl Recorder for RunRecorder {
 /// Returns what becomes of a request that the code of a level is about to make.
 pub(crate) fn recall(job: &Arc<Delivery>, level: Level, request: &Asked<'_>) -> Recall {
     let Some(journal) = job.journal().cloned() else { return Recall::Unrecorded };
-    match journal.recall(level, job.is_strict(), || digests(request)) {
+    match journal.recall(level, job.must_reach_stored_steps(), || digests(request)) {
         Recalled::Unrecorded => Recall::Unrecorded,
         Recalled::Known(answer) => Recall::Known(answer),
         Recalled::New(record) => Recall::New(Box::new(move |answer| journal.answer(level, record, answer))),

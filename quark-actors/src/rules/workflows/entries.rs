@@ -518,6 +518,11 @@ impl Entry {
         self.is_sleep
     }
 
+    /// Returns true for the beginning of a wait that is no sleep, and names no signal.
+    pub(super) fn may_be_condition(&self) -> bool {
+        !self.is_sleep && self.other.is_empty()
+    }
+
     /// Gives an outcome its undo, and the place of that in their order.
     pub(crate) fn with_undo(self, undo: OutgoingMessage, count: u32) -> Self {
         Self { undo: Some(Box::new(undo)), count, ..self }

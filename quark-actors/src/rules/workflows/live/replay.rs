@@ -52,6 +52,13 @@ impl Journal {
         open.missing_within(level, entries).filter(|_| !verdict.is_given())
     }
 
+    /// Returns true if the run has yet to come to stored steps, and each of those may be a wait for a condition.
+    pub(crate) fn has_only_waits_ahead(&self) -> bool {
+        let Inner { way, entries, .. } = &*self.lock();
+        let mut ahead = way.ahead().peekable();
+        ahead.peek().is_some() && ahead.all(|step| entries.wait(step).is_some_and(Entry::may_be_condition))
+    }
+
     /// Waits until a level has come to its stored steps, or until the replay stands still. Returns a step that is then left.
     ///
     /// Code outside of steps may be slow, so the host is asked. If that cannot tell, `patience` limits the time without progress.
