@@ -297,7 +297,11 @@ async def test_a_run_that_leaves_out_stored_steps_says_so_once_and_goes_on(quark
     for flow in flows:
         await flow.approve("ann")
     await quark_cluster.advance(hours=1)
-    assert await statuses(silo, "run_leniently") == {"check": "skipped", "approved": "skipped", "first night": "waiting"}
+    assert await statuses(silo, "run_leniently") == {
+        "check": "skipped",
+        "approved": "skipped",
+        "first night": "waiting",
+    }
     await quark_cluster.advance(days=3)
     await until("it is logged", lambda: skip_warnings(caplog))
     [warning] = skip_warnings(caplog)

@@ -131,7 +131,7 @@ async def test_a_retried_task_loses_none_of_its_starts(quark_cluster):
 
 
 async def effects_of_a_deploy(cluster, old, new):
-    """Lets a job of `old` wait for its signal, and `new` end it. Both are called with a function that notes an effect."""
+    """Lets a job of `old` wait for its signal, and `new` end it. Both get a function that notes an effect."""
     effects = []
 
     def release(workflow):

@@ -8,8 +8,7 @@ import logging
 import pytest
 
 import quark
-from boxes import Closed, runs
-from boxes import each_store, fresh  # noqa: F401
+from boxes import Closed, each_store, fresh, runs  # noqa: F401
 from flows import DAY
 from quark.testing import Cluster
 from support import LIMIT, eventually

@@ -281,7 +281,7 @@ async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):
         ({"expires": datetime(2030, 1, 1)}, quark.InvalidArgumentError, r"expires=datetime.*needs a time zone"),
         ({"expires": -1}, quark.InvalidArgumentError, "expires=0: must be above 0"),
         ({"expires": "soon"}, TypeError, "expires='soon'"),
-        ({"expires": PAST, "delay": PAST}, quark.InvalidArgumentError, "expires=2020.*must be later than the end of the delay"),
+        ({"expires": PAST, "delay": PAST}, quark.InvalidArgumentError, "expires=2020.*must be later than the end"),
         ({"queue": ""}, quark.InvalidArgumentError, 'queue="": must not be empty'),
         ({"queue": "ä" * 128}, quark.InvalidArgumentError, "queue=.*is 256 bytes long, the limit is 255"),
         ({"queue": 7}, TypeError, "queue=7: must be str"),

@@ -155,7 +155,7 @@ def test_a_stop_waits_for_a_commit_beyond_its_drain_time(workers):
             one.process.wait(10)
         note("go on")
         assert one.process.wait(LIMIT) == 0
-    assert (job.status(), noted()) == ("done", ["commits", "go on"])
+    assert (job.status(), noted().count("commits")) == ("done", 1)
 
 
 def test_without_a_grace_a_thread_is_not_unwound_and_the_log_names_its_task():

@@ -28,9 +28,9 @@ def test_each_native_function_that_takes_a_shared_object_has_a_message():
     names = {kind.__name__ for kind in shared.CLASSES}
     functions = [one for one in STUB.body if isinstance(one, ast.FunctionDef)]
     takers = {one.name for one in functions for part in ast.walk(one.args) if getattr(part, "id", None) in names}
-    # A child runs only tasks, for which `holds_slot` is not asked.
+    # A child runs only tasks, for which neither `holds_slot` nor `is_after_failure` is asked.
     problem = "a child has only a stand-in for that object; make the function its method"
-    assert takers == {"note_stored_key", "holds_slot"}, problem
+    assert takers == {"note_stored_key", "holds_slot", "is_after_failure"}, problem
 
 
 def taken(slot):

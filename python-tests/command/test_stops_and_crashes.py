@@ -119,6 +119,7 @@ def test_the_programs_of_a_task_that_is_cut_off_end_with_its_worker(words):
         [pid] = wait_until(pids, "the program")
         one.process.terminate()
         if "--drain" not in words:
+            one.wait_for("stopping; waiting")
             goes_on(one, 1)
             one.process.terminate()
         one.process.wait(LIMIT)

@@ -78,7 +78,8 @@ def test_a_worker_whose_threads_are_all_lost_replaces_itself():
     with worker("--max-tasks", "16", CHORES_PATIENCE="0.1") as one:
         for _ in range(48):
             chores.hangs.start()
-        one.wait_for(r"tasks that hang hold all threads, so this worker stops and is replaced[\s\S]*^running ")
+        one.wait_for("tasks that hang hold all threads")
+        one.wait_for(r"so this worker stops and is replaced[\s\S]*^running ")
         assert chores.pid.start().result(LIMIT) == one.process.pid
 
 

@@ -251,8 +251,9 @@ def test_a_signal_follows_the_transaction(app, is_sqlite):
 def test_a_worker_refuses_a_schedule_without_a_task(app):
     app.migrate()
     app.write({"shop/tasks.py": 'import quark\n@quark.cron("0 3 * * *")\ndef forgotten() -> None: ...\n'})
-    ended = subprocess.run([sys.executable, "manage.py", "quark"], cwd=app.folder, capture_output=True, text=True, timeout=60)
-    assert ended.returncode == 2 and "shop.tasks.forgotten has @quark.cron, but would never run" in ended.stderr
+    command = [sys.executable, "manage.py", "quark"]
+    ended = subprocess.run(command, cwd=app.folder, capture_output=True, text=True, timeout=60)
+    assert ended.returncode == 1 and "shop.tasks.forgotten has @quark.cron, but would never run" in ended.stderr
 
 
 def test_other_databases_are_named_at_a_start_and_at_the_first_write(app):

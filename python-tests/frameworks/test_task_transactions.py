@@ -336,7 +336,7 @@ async def test_an_atomic_thread_that_is_given_up_makes_way_for_the_next_attempt(
         sql.execute(f"INSERT INTO invoice VALUES ('ann', 0, {len(began)})")
         if len(began) == 1:
             released.wait()
-            with contextlib.suppress(Exception):
+            with contextlib.suppress(Exception, asyncio.CancelledError):
                 started.append(mail.start())
             ended.set()
 
@@ -461,7 +461,10 @@ async def test_code_that_outlives_an_atomic_function_is_outside_of_its_transacti
     async with db.silo(tasks=[echo, failing]):
         with pytest.raises(quark.JobFailed if is_task else Rollback):
             await ((await failing.astart()).result(LIMIT) if is_task else fail())
-        assert await (await left[0]).result(LIMIT) == "later"
+        if is_task:
+            assert left[0].cancelled(), "a failure ends the other coroutines of its run"
+        else:
+            assert await (await left[0]).result(LIMIT) == "later"
 
 
 @async_drivers

@@ -162,7 +162,7 @@ async def test_an_export_keeps_the_options(db, tmp_path):
         ({"eta": 1}, 'option="eta": is unknown'),
         ({"delay": "2030-01-01T08:00"}, 'delay="2030-01-01T08:00": must be a number of seconds, or a time with a'),
         ({"expires": 0}, "expires=0: must be above 0"),
-        ({"expires": 5, "delay": 60}, "expires=5: must be later than the end of the delay"),
+        ({"expires": "2020-01-01T08:00Z", "delay": 60}, 'expires="2020-01-01T08:00Z": must be later than the end'),
         ({"priority": 1.5}, "priority=1.5: must be a whole number"),
         ({"priority": 101}, "priority=101: must be -100 to 100"),
         ({"if_exists": "skip"}, "if_exists='skip': needs an id"),

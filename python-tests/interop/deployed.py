@@ -1,4 +1,4 @@
-"""The worker of test_deploys_by_signals.py in Python. Each task and step writes one line into the ledger as it begins."""
+"""The worker of test_deploys_by_signals.py in Python. Each task and step begins with a line in the ledger."""
 
 import time
 

@@ -221,7 +221,9 @@ async def is_held_until_the_rollback(stage, edited, reason, outcomes):
 
 @scenario(attempts=1)
 async def a_job_is_held_at_a_new_step_in_the_past_until_the_rollback(stage):
-    await is_held_until_the_rollback(stage, "@new=mail", '"mail" is new, but the replay has not reached the stored step', "none 1")
+    await is_held_until_the_rollback(
+        stage, "@new=mail", '"mail" is new, but the replay has not reached the stored step', "none 1"
+    )
 
 
 @scenario(attempts=1)

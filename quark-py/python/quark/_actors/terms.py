@@ -34,7 +34,7 @@ class Terms(NamedTuple):
         return terms
 
     def check(self, task: str, *, has_id: bool, is_replayed: bool) -> None:
-        """Precedes a start. In code that may be replayed, what depends on the moment is checked only when the start is made."""
+        """Precedes a start. In code that may be replayed, what depends on the moment is checked as it is made."""
         if self.options:
             _quark.check_terms(self, task, has_id=has_id, is_start=not is_replayed)
 

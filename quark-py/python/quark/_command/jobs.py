@@ -117,7 +117,7 @@ def run(options: Options) -> int:
     elif options.action == "pause":
         print("paused" if admin.pause(words[0], force=options.force) else "it is paused already")
         if admin.schedules(words[0]):
-            output.warn("each of its schedules keeps one job for the resumption, which stands for all its times until then")
+            output.warn("each of its schedules keeps one job, which stands for all its times until the resumption")
     elif options.action == "paused":
         types, jobs = admin.paused()
         rows = [*((name, time_text(since)) for name, since in types.items()), *((job.id, "") for job in jobs)]

@@ -112,7 +112,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             idempotency_key: Further starts with this key add nothing, and return the handle of the first.
                 Up to 1,024 bytes.
             queue: Only workers of this queue take the job, in place of those of the task's own. Up to 255 bytes.
-            expires: The job is cancelled if its code has not begun these seconds after it is due, or by this ``datetime``.
+            expires: The job is cancelled if it has not begun these seconds after it is due, or by this ``datetime``.
             fairness_key: Names a tenant. Within a task and a priority, workers go round the keys with ready jobs.
                 Up to 255 bytes.
             context: Strings of up to 4 KiB that the job finds in :func:`current_job`, and that its children inherit.

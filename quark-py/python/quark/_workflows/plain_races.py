@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Optional
 
 from .._fence.waiting_tasks import is_owner
 from .._runtime.logging import warn_once
-from .step_levels import LeftPending
 
 if TYPE_CHECKING:
     from .step_levels import Level, LevelFinder
@@ -40,8 +39,7 @@ class PlainRaces:
         if not pending or (level := self._level()) is None or (place := _place()) is None:
             return
         awaits_all = options.get("return_when", asyncio.ALL_COMPLETED) == asyncio.ALL_COMPLETED
-        left = LeftPending(id(asyncio.current_task()), place, has_timed_out=awaits_all or not done)
-        level.left_pending.update(dict.fromkeys(pending, left))
+        level.leave_pending(pending, id(asyncio.current_task()), place, has_timed_out=awaits_all or not done)
         winner = next((plan for plan in map(_plan_of, done) if plan and plan.kind == "signal"), None)
         if winner and level.live_branches > sum(_plan_of(task) is not None for task in pending):
             if not all(map(_plan_of, pending)):

@@ -5,7 +5,7 @@ import contextvars
 import functools
 import sys
 import time
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar
 
 from .. import _quark
@@ -169,6 +169,9 @@ class Level:
     def spares_attempts(self) -> bool:
         """Whether that code has failed, and the attempts that run beside it are still within their grace."""
         return self._spares_attempts or any(level._spares_attempts for level in self._chain)
+
+    def leave_pending(self, tasks: Iterable[Any], caller: int, line: str, *, has_timed_out: bool) -> None:
+        self.left_pending.update(dict.fromkeys(tasks, LeftPending(caller, line, has_timed_out)))
 
     def forgotten_wait(self, *callers: Optional[int]) -> Optional[str]:
         """Returns why these tasks must begin no step: their ``asyncio.wait`` has left something open that goes on.

@@ -14,8 +14,9 @@ from pydantic_ai import ModelRetry, RunContext, ToolCallPart, ToolsetTool, UserE
 from .._actors.retries import Retry
 from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
-from .._workflows.steps import hold
+from .._workflows.steps import hold, step
 from .._values.messages import shortened
+from ._chunks import chat_turn
 from ._names import current_names
 from ._rounds import current_rounds
 
@@ -98,7 +99,14 @@ class Changes:
         await self.hold(f"the agent {self._agent!r} would {deed} without coming to {waits[0]!r}, which the job has stored at this point")
 
     async def hold(self, problem: str) -> None:
+        """The turn of a chat ends instead, by the failure of a step."""
+
+        async def fail() -> None:
+            raise UserError(f"{problem}; ask again")
+
         current_rounds().of(self._agent).is_off_course = True
+        if chat_turn.get() is not None:
+            await step(current_names().next(self._agent, "changed"), fail).retry(Retry(attempts=1))
         await hold(current_level("QuarkDurability"), f"{problem}; roll back or fix the code")
 
 

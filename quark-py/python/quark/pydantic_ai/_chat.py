@@ -231,7 +231,7 @@ class Chat(Actor[_Turns]):
 
     # ---- The job of a turn -----------------------------------------------------------------------------------------
 
-    @job
+    @job(strict=False)  # A held turn would block its conversation, so one that no longer fits fails.
     async def _answer(self, turn: int, pauses: int) -> None:
         beginning = await step("begin", self._begin, turn, pauses).undo(self._abandon, turn, pauses)
         if beginning is None:

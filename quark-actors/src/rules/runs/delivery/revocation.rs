@@ -15,7 +15,8 @@ impl Delivery {
         };
         let (reason, only_waits) = (stop_reason(&verdict), journal.is_resting());
         let runs = self.read(|run| *run.state() == State::Running) && self.has_begun();
-        if runs && journal.open_clean_up() {
+        // An outcome whose commit has begun is kept, and may still end the job.
+        if runs && !self.code().is_committing() && journal.open_clean_up() {
             self.report(Event::Revoked(verdict));
             self.stop(reason);
             self.stop_flag.set(false);
