@@ -132,7 +132,7 @@ async def the_only_worker_starts_a_task_during_its_drain(stage):
     job = await quark.start(stage.client.actor("errand", "a").run, f"{stage.gate} start")
     await stage.gate.reached()
     stopped = asyncio.ensure_future(stage.stop("a"))
-    await until("the worker has left", lambda: stage.client.owner("errand", "any") is None)
+    await until("the worker drains", lambda: all(silo.draining for silo in stage.client.silos()))
     stage.gate.open()
     await stopped
     assert await job.result(LIMIT) == 1
