@@ -164,13 +164,11 @@ async def fairness_keys_take_turns_among_the_tasks_whose_delays_have_ended(stage
 
 @scenario(max_tasks=1)
 async def a_stop_lets_a_task_end_that_is_past_its_last_step(stage):
-    first = await stage.run()
     job = await start(stage, errand, f"edit={stage.gate}.edited {stage.runs} {stage.gate}")
     await stage.gate.reached()
     await stage.start("b", max_tasks=1)
     stopping = asyncio.ensure_future(stage.stop("a"))
-    while (await stage.run()).object == first.object:
-        await asyncio.sleep(0.01)
+    await until("the worker drains", lambda: any(silo.draining for silo in stage.client.silos()))
     stage.gate.open()
     await stopping
     assert (await job.result(LIMIT), stage.runs.take()) == (1, "1")
