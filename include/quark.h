@@ -601,8 +601,9 @@ quark_status_t quark_config_set_queues(quark_config_t *config,
 quark_status_t quark_config_set_task_queue(quark_config_t *config, const char *name, const char *queue);
 
 /**
- * Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
- * those of `quark_config_set_actor_retry_policy`.
+ * Sets the policy of a task. The numbers are those of `quark_config_set_actor_retry_policy`, but each 0 stands for the
+ * default of tasks: five attempts, with pauses from 10 s to 10 min. `give_up_after_ms` without `attempts` lifts the limit
+ * of attempts, and so does `UINT32_MAX`.
  */
 quark_status_t quark_config_set_task_retry_policy(quark_config_t *config,
                                                   const char *name,
@@ -653,12 +654,14 @@ quark_status_t quark_config_set_task_keep_jobs_ms(quark_config_t *config,
 /**
  * Has a job of the task held if a replay leaves its stored steps, which is the default; see `quark_step_set_if_past`.
  */
-quark_status_t quark_config_set_task_strict(quark_config_t *config, const char *name);
+quark_status_t quark_config_set_task_strict(quark_config_t *config,
+                                            const char *name);
 
 /**
  * Lets a replay of the task run new steps wherever it meets them. That is for a task that names its steps by data that change.
  */
-quark_status_t quark_config_set_task_lenient(quark_config_t *config, const char *name);
+quark_status_t quark_config_set_task_lenient(quark_config_t *config,
+                                             const char *name);
 
 /**
  * Names the task, in any language, that is started with the arguments `["job id", "error"]` when a job of this one fails, is
@@ -669,7 +672,8 @@ quark_status_t quark_config_set_task_on_failure(quark_config_t *config,
                                                 const char *on_failure);
 
 /**
- * Runs the tasks and actors of a config until SIGTERM or SIGINT, and returns the exit code for `main`. See docs/languages/tasks.md.
+ * Runs the tasks, actors and handlers of a config until SIGTERM or SIGINT, and returns the exit code for `main`. Tasks and actors need a
+ * store, and handlers only a membership. See docs/languages/tasks.md.
  *
  * It first changes the config as `quark_config_from_env` does, and reads `QUARK_QUEUES`, `QUARK_MAX_TASKS` and `QUARK_DRAIN`. So the
  * environment overrides the program, except that the worker does not start if the two name different stores or clusters.
@@ -1160,7 +1164,7 @@ quark_status_t quark_start_options_set_number(quark_start_options_t *options,
                                               int32_t number);
 
 /**
- * Sets the option `delay` or `expires` to a time that counts from each start.
+ * Sets the option `delay` or `expires` to a duration. `delay` counts from each start, and `expires` from the end of the delay.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`.
  */
@@ -1534,8 +1538,8 @@ quark_step_t *quark_step_new_checked_signal(const char *name,
 quark_status_t quark_step_set_signal(quark_step_t *step, const char *signal);
 
 /**
- * Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
- * describes the arguments.
+ * Sets the policy of this step, or of its child. `quark_config_set_actor_retry_policy` describes the arguments. Each 0 is
+ * inherited from the policy of the task or the actor's type, which for a child is its own.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
  */
@@ -2477,6 +2481,13 @@ quark_status_t quark_config_from_env(quark_config_t *config);
 quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **silo, quark_error_t **error);
 
 /**
+ * Returns the silo that has received a request, for calls and queries. It is valid until the request is consumed. It is not the
+ * pointer from `quark_silo_start`: it cannot be stopped, drained or freed. NULL for NULL, for a request to a transport, and after
+ * `quark_silo_free`.
+ */
+const quark_silo_t *quark_request_silo(const quark_request_t *request);
+
+/**
  * Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
  * including those for ownership, for at most `drain_ms` (0: not at all). Calls still in progress then fail
  * with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
@@ -2487,7 +2498,9 @@ quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **sil
  *
  * Free `error` with `quark_error_free`.
  */
-quark_status_t quark_silo_stop(quark_silo_t *silo, uint64_t drain_ms, quark_error_t **error);
+quark_status_t quark_silo_stop(quark_silo_t *silo,
+                               uint64_t drain_ms,
+                               quark_error_t **error);
 
 /**
  * Frees a silo. Without a previous stop it disappears as in a crash, which the other silos have to detect.
@@ -2918,6 +2931,69 @@ quark_status_t quark_client_call_many(const quark_client_t *client,
                                       size_t count,
                                       uint64_t timeout_ms,
                                       quark_reply_fn callback);
+
+/**
+ * The reply or the error of each silo of a broadcast, sorted by their ids. Immutable.
+ */
+typedef struct quark_replies_t quark_replies_t;
+
+/**
+ * Calls the handler of a type on each active silo that serves it, this one included. The actor id of each request is the id of
+ * its silo. Blocks until all calls have ended, for at most `timeout_ms` (0: the default timeout). It succeeds even if they fail.
+ *
+ * Errors: `QUARK_NO_SILO` if no silo serves the type; `QUARK_INVALID_ARGUMENT`, also for a type of actors;
+ * `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_NOT_RUNNING`, `QUARK_REENTRANT`; `QUARK_TIMEOUT` if an inherited deadline has passed.
+ *
+ * Free `replies` with `quark_replies_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_silo_broadcast(const quark_silo_t *silo,
+                                    const char *actor_type,
+                                    const char *method_name,
+                                    quark_bytes_view_t payload,
+                                    uint64_t timeout_ms,
+                                    quark_replies_t **replies,
+                                    quark_error_t **error);
+
+/**
+ * As `quark_silo_broadcast`.
+ *
+ * Free `replies` with `quark_replies_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_client_broadcast(const quark_client_t *client,
+                                      const char *actor_type,
+                                      const char *method_name,
+                                      quark_bytes_view_t payload,
+                                      uint64_t timeout_ms,
+                                      quark_replies_t **replies,
+                                      quark_error_t **error);
+
+/**
+ * Returns the number of silos that were called; 0 for NULL.
+ */
+size_t quark_replies_count(const quark_replies_t *replies);
+
+/**
+ * Returns the id of a silo that was called, valid until `quark_replies_free`; NULL beyond the last one, and for NULL.
+ */
+const char *quark_replies_silo_id(const quark_replies_t *replies,
+                                  size_t index);
+
+/**
+ * Returns the outcome of the call to that silo, as `quark_silo_call` would. Never blocks.
+ *
+ * Errors: that of the call; `QUARK_INVALID_ARGUMENT` beyond the last silo.
+ *
+ * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_replies_get(const quark_replies_t *replies,
+                                 size_t index,
+                                 quark_bytes_t **reply,
+                                 quark_error_t **error);
+
+/**
+ * Frees replies. NULL is allowed.
+ */
+void quark_replies_free(quark_replies_t *replies);
 
 /**
  * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one
@@ -3531,7 +3607,7 @@ quark_status_t quark_warn_once(const char *message);
 
 /**
  * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.
- * Until this is called, a program that starts a silo with a store gets warnings and errors on standard error.
+ * Until this is called, warnings and errors go to standard error.
  * The callback gets one message at a time, on a thread of its own.
  *
  * The previous callback first gets the messages logged before this call, then its finalizer runs, then this

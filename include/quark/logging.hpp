@@ -18,7 +18,7 @@ Result<void> try_log_to(F function, std::int32_t max_level = QUARK_LOG_INFO) {
     return detail::said(quark_set_log_callback(call, detail::kept(std::move(function)), detail::destroy<F>, max_level));
 }
 
-/// Turns the log off. By default, silos with a store write warnings and errors to standard error.
+/// Turns the log off. By default, warnings and errors go to standard error.
 inline Result<void> try_log_nowhere() { return detail::said(quark_set_log_callback(nullptr, nullptr, nullptr, QUARK_LOG_INFO)); }
 
 #if QUARK_HPP_EXCEPTIONS

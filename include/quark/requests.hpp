@@ -7,6 +7,8 @@
 
 namespace quark {
 
+class OwnSilo;
+
 /// A received request. Answer it with reply() or fail(), from any thread; if it is destroyed instead, the call
 /// fails. Everything obtained from a request is valid until it is answered or destroyed.
 class Request {
@@ -22,6 +24,8 @@ public:
     std::string_view tracestate() const { return detail::view(quark_request_tracestate(request_.get())); }
     /// The id of the silo or client that sent the request.
     std::string_view caller() const { return detail::view(quark_request_caller(request_.get())); }
+    /// The silo that has received it, for calls and queries.
+    OwnSilo silo() const;
     BytesView payload() const { return quark_request_payload(request_.get()); }
     /// When the request was made, by its sender's clock.
     std::chrono::time_point<std::chrono::system_clock, std::chrono::milliseconds> timestamp() const {

@@ -3,6 +3,8 @@
 #ifndef QUARK_SILOS_HPP
 #define QUARK_SILOS_HPP
 
+#include <cstdio>
+
 #include "config.hpp"
 #include "envelopes.hpp"
 
@@ -94,6 +96,9 @@ void end_call(void *user_data, quark_bytes_t *reply, quark_error_t *error) noexc
 }
 
 }  // namespace detail
+
+/// The outcomes of a broadcast, by the ids of the silos.
+using Replies = std::map<std::string, Result<Bytes>>;
 
 /// Operations common to silos and clients, implemented with the C functions listed in `C`.
 template <class C>
@@ -199,6 +204,26 @@ public:
         const quark_status_t status = C::call_many(get(), messages.data(), messages.size(), timeout_ms, nullptr);
         if (auto problem = unbatched(status)) return *std::move(problem);
         return {};
+    }
+
+    /// Calls the handler of a type on each silo that serves it, and returns their outcomes by their ids; see quark_silo_broadcast.
+    Result<Replies> try_broadcast(std::string_view actor_type, std::string_view method, BytesView payload = {}, Timeout timeout = {}) const {
+        const Message message(actor_type, {}, method, timeout);
+        if (message.problem()) return *message.problem();
+        return detail::made<quark_replies_t>(
+            [&](auto **replies, auto **error) {
+                return C::broadcast(get(), message.actor_type.c_str(), message.method.c_str(), payload.get(), message.timeout_ms, replies, error);
+            },
+            [](quark_replies_t *made) {
+                const detail::Handle<quark_replies_t, quark_replies_free> owned(made);
+                Replies replies;
+                for (std::size_t i = 0; i < quark_replies_count(made); ++i) {
+                    replies.emplace(quark_replies_silo_id(made, i),
+                                    detail::made<quark_bytes_t>([&](auto **reply, auto **error) { return quark_replies_get(made, i, reply, error); },
+                                                                [](quark_bytes_t *reply) { return Bytes(reply); }));
+                }
+                return replies;
+            });
     }
 
     /// Sends a one-way request. Returns once it is queued on a live link.
@@ -399,6 +424,10 @@ public:
         return try_call_with_key(key, actor_type, actor_id, method, payload, timeout).value();
     }
 
+    Replies broadcast(std::string_view actor_type, std::string_view method, BytesView payload = {}, Timeout timeout = {}) const {
+        return try_broadcast(actor_type, method, payload, timeout).value();
+    }
+
     void call_many(const std::vector<Outgoing> &calls, Timeout timeout = {}) const { try_call_many(calls, timeout).value(); }
 
     void notify(std::string_view actor_type, std::string_view actor_id, std::string_view method, BytesView payload = {},
@@ -563,6 +592,7 @@ struct SiloFunctions {
     static constexpr auto call = quark_silo_call;
     static constexpr auto call_async = quark_silo_call_async;
     static constexpr auto call_many = quark_silo_call_many;
+    static constexpr auto broadcast = quark_silo_broadcast;
     static constexpr auto call_with_key = quark_silo_call_with_key;
     static constexpr auto call_with_key_async = quark_silo_call_with_key_async;
     static constexpr auto enqueue = quark_silo_enqueue;
@@ -590,6 +620,12 @@ struct SiloFunctions {
     static constexpr auto is_running = quark_silo_is_running;
 };
 
+/// A silo that is neither stopped nor freed with its handle.
+struct OwnSiloFunctions : SiloFunctions {
+    static void free(quark_silo_t *) noexcept {}
+    static quark_status_t stop(quark_silo_t *, std::uint64_t, quark_error_t **) noexcept { return QUARK_INVALID_ARGUMENT; }
+};
+
 struct ClientFunctions {
     using type = quark_client_t;
     static constexpr auto start = quark_client_start;
@@ -598,6 +634,7 @@ struct ClientFunctions {
     static constexpr auto call = quark_client_call;
     static constexpr auto call_async = quark_client_call_async;
     static constexpr auto call_many = quark_client_call_many;
+    static constexpr auto broadcast = quark_client_broadcast;
     static constexpr auto call_with_key = quark_client_call_with_key;
     static constexpr auto call_with_key_async = quark_client_call_with_key_async;
     static constexpr auto enqueue = quark_client_enqueue;
@@ -680,6 +717,18 @@ private:
     explicit Silo(quark_silo_t *silo) noexcept : Caller(silo) {}
 };
 
+/// The silo that runs an actor or a handler, for calls and queries.
+class OwnSilo : public Caller<detail::OwnSiloFunctions> {
+public:
+    explicit OwnSilo(const quark_turn_t *turn = nullptr) noexcept : Caller(const_cast<quark_silo_t *>(quark_turn_silo(turn))) {}
+
+private:
+    friend class Request;
+    OwnSilo(const quark_request_t *request, int) noexcept : Caller(const_cast<quark_silo_t *>(quark_request_silo(request))) {}
+};
+
+inline OwnSilo Request::silo() const { return OwnSilo(request_.get(), 0); }
+
 /// Calls actors without being a member of the cluster.
 class Client : public Caller<detail::ClientFunctions> {
 public:
@@ -694,6 +743,21 @@ private:
     friend Caller;
     explicit Client(quark_client_t *client) noexcept : Caller(client) {}
 };
+
+/// Runs the tasks, actors and handlers of a config until SIGTERM or SIGINT, and returns the exit code for `main`:
+/// `return quark::run_worker(config);`.
+/// Running tasks then get the time of `drain`, by default without a limit. It reads the environment, and ends the process if code
+/// hangs; see quark_run_worker.
+[[nodiscard]] inline int run_worker(Config &config, Timeout drain = {}) {
+    detail::Arguments given;
+    const std::uint64_t drain_ms = given.ms("drain", drain);
+    if (const Error *const problem = config.problem() ? config.problem() : given.problem()) {
+        return std::fprintf(stderr, "the worker cannot start: %s\n", problem->what()), 1;
+    }
+    detail::Callbacks::may_begin();
+    const detail::Callbacks::End stopped;
+    return quark_run_worker(config.get(), drain_ms);
+}
 
 }  // namespace quark
 

@@ -75,22 +75,6 @@ struct ActorFunctions;
 /// Owns a turn. Destroying it before the turn has ended fails the turn.
 using Turn = Handle<quark_turn_t, quark_turn_free>;
 
-/// A silo that is neither stopped nor freed with its handle.
-struct OwnSiloFunctions : SiloFunctions {
-    static void free(quark_silo_t *) noexcept {}
-    static quark_status_t stop(quark_silo_t *, std::uint64_t, quark_error_t **) noexcept { return QUARK_INVALID_ARGUMENT; }
-};
-
-}  // namespace detail
-
-/// The silo that runs an actor, for calls and queries.
-class OwnSilo : public Caller<detail::OwnSiloFunctions> {
-public:
-    explicit OwnSilo(const quark_turn_t *turn = nullptr) noexcept : Caller(const_cast<quark_silo_t *>(quark_turn_silo(turn))) {}
-};
-
-namespace detail {
-
 /// What the objects of an actor class share.
 struct ActorKind {
     std::uint32_t schema;

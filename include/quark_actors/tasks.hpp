@@ -131,20 +131,6 @@ Config &add_task(Config &config, std::string_view name, F function, const TaskOp
     return config;
 }
 
-/// Runs the tasks of a config until SIGTERM or SIGINT, and returns the exit code for `main`: `return quark::run_worker(config);`.
-/// Running tasks then get the time of `drain`, by default without a limit. It reads the environment, and ends the process if code
-/// hangs; see quark_run_worker.
-[[nodiscard]] inline int run_worker(Config &config, Timeout drain = {}) {
-    detail::Arguments given;
-    const std::uint64_t drain_ms = given.ms("drain", drain);
-    if (const Error *const problem = config.problem() ? config.problem() : given.problem()) {
-        return std::fprintf(stderr, "the worker cannot start: %s\n", problem->what()), 1;
-    }
-    detail::Callbacks::may_begin();
-    const detail::Callbacks::End stopped;
-    return quark_run_worker(config.get(), drain_ms);
-}
-
 }  // namespace quark
 
 #endif

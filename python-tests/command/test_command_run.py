@@ -238,6 +238,17 @@ def test_a_lifespan_gives_dependencies_and_options_and_ends_after_the_actors(fol
         assert re.search(r"^deactivated$[\s\S]*^closed$", service.text, re.MULTILINE)
 
 
+def test_a_lifespan_with_only_handlers_is_served_without_a_store(folder: Path) -> None:
+    (folder / "shop.py").write_text(POOLED.replace("GIVEN", '{"handlers": {"Greeter": lambda request: request.silo.silo_id.encode()}}'))
+    with running("shop:lifespan", "--id", "front") as service:
+        service.wait_for("^running Greeter$")
+        assert printed("call", "Greeter", "ann", "greet").strip() == "front"
+        assert re.search(r"^front .* Greeter *$", printed("status"), re.MULTILINE)
+        assert service.end(signal.SIGTERM) == 0
+        assert "closed" in service.text and "states" not in service.text
+    assert not (folder / ".quark" / "states.db").exists()
+
+
 @pytest.mark.parametrize(
     ("given", "code", "problem"),
     [("None", 2, "what shop:lifespan yields must be a subclass"), ("[]", 2, "yields no actors"), ("1 / 0", 1, r"ZeroDivisionError.*\n.*shop:lifespan does not start")],

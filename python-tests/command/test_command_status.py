@@ -38,7 +38,8 @@ def url() -> Iterator[str]:
 def test_status_shows_silos_and_succeeds_if_all_are_well(url: str) -> None:
     lines = printed("status", "--membership", url).splitlines()
     assert lines[0] == f"cluster {CLUSTER}: 2 silos"
-    assert lines[2].split() == ["silo", "status", "health", "share", "actors", "running", "queued", "uptime", "version", "address"]
+    assert lines[2].split() == ["silo", "status", "health", "share", "actors", "running", "queued", "uptime", "version", "address", "types"]
+    assert [line.split()[-1] for line in lines[3:]] == ["Room", "Room"]
     assert [line.split()[:3] for line in lines[3:]] == [["a", "active", "healthy"], ["b", "active", "healthy"]]
 
 

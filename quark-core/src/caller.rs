@@ -1,5 +1,6 @@
 //! [`Caller`], the interface that silos and clients share: calls, the cluster view, and ownership queries.
 
+mod broadcast;
 mod part_stream;
 
 use std::future::IntoFuture;
@@ -14,6 +15,7 @@ use crate::metrics::Metric;
 use crate::requests::handler::BoxFuture;
 use crate::requests::inherited_context::{is_recorded, recall};
 use crate::requests::recorder::Recall;
+use crate::requests::request::Request;
 use crate::routing::callback_calls::{CallProgress, ResultCallback};
 use crate::routing::explanation::Explanation;
 use crate::routing::exported_metrics::collect_metrics;
@@ -30,6 +32,7 @@ use crate::types::error::{Error, Result};
 use crate::types::health::Health;
 use crate::types::names::SiloId;
 
+pub use self::broadcast::{Broadcast, Replies};
 pub use self::part_stream::PartStream;
 
 /// Calls actors and reads the cluster view. Cheap to clone. Does not keep its silo or client running: after they stop,
@@ -288,6 +291,15 @@ impl Caller {
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.0.engine().is_running()
+    }
+}
+
+impl Request {
+    /// Returns the silo that has received the request, for calls and queries; `None` for a [`Transport`](crate::Transport), and once
+    /// the silo is gone.
+    #[must_use]
+    pub fn silo(&self) -> Option<Caller> {
+        self.receiver()?.downcast().ok().map(Caller)
     }
 }
 

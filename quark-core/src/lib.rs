@@ -59,7 +59,7 @@ pub use tls::pem;
 #[doc(hidden)]
 pub use transport::instruction_benchmark;
 
-pub use caller::PartStream;
+pub use caller::{Broadcast, PartStream, Replies};
 pub use caller::{Call, CallHandle, Caller, Message, Notification};
 #[cfg(feature = "redis")]
 pub use clients::redis::{RedisClient, RedisCommand, RedisConnection, RedisValue};

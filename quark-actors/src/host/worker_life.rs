@@ -49,6 +49,15 @@ impl WorkerTasks {
         Self { capacity: slots.count(), slots, threads }
     }
 
+    /// Describes a worker without tasks.
+    #[must_use]
+    pub fn none() -> Self {
+        Self::new(
+            TaskSlots::new(1, &crate::base::clock::Clock::default()).expect("one slot is allowed"),
+            TaskThreads::new(1),
+        )
+    }
+
     /// Says that all tasks share the thread of an event loop.
     #[must_use]
     pub fn on_one_thread(self) -> Self {
@@ -69,7 +78,8 @@ impl WorkerTasks {
 /// Catches the signals, and keeps the time of a stop, until it is dropped. Not a stable interface.
 pub struct WorkerLife {
     shared: Arc<Shared>,
-    greeting: String,
+    /// `None` without tasks.
+    greeting: Option<String>,
     _signals: StopSignals,
 }
 
@@ -100,16 +110,14 @@ impl WorkerLife {
     /// Precedes the start of the silo, so that no signal is missed.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` without tasks, and if the process has a worker already; `OVERLOADED` if the system refuses the thread.
+    /// `INVALID_ARGUMENT` if the process has a worker already; `OVERLOADED` if the system refuses the thread.
     pub fn begin(settings: &WorkerSettings, tasks: &[&TaskSettings]) -> Result<Self> {
-        if tasks.is_empty() {
-            return Err(Error::new(ErrorKind::InvalidArgument, "a worker needs at least one task"));
-        }
         let grace = tasks.iter().filter_map(|task| task.settings().operations.attempt_policy.grace()).max();
         let names: Vec<&str> = tasks.iter().map(|task| &**task.name()).collect();
         let queues = if settings.queues.is_empty() { "all".to_owned() } else { settings.queues.join(", ") };
-        let greeting =
-            format!("running {}; queues: {queues}; slots: {}", names.join(", "), settings.max_tasks);
+        let greeting = (!tasks.is_empty()).then(|| {
+            format!("running {}; queues: {queues}; slots: {}", names.join(", "), settings.max_tasks)
+        });
         let (drain, grace) = (settings.drain, grace.unwrap_or_default());
         host::spare_present_descendants();
         let signals = StopSignals::catch()?;
@@ -122,10 +130,12 @@ impl WorkerLife {
 
     /// Takes the silo once it has started. The future stops it when that is due, and must run on its runtime.
     pub fn serve(&self, silo: Arc<Silo>, tasks: WorkerTasks) -> impl Future<Output = ()> + Send + use<> {
+        let types = || silo.view().silo(silo.id().as_str()).map(|own| own.type_names()).unwrap_or_default();
+        let greeting = self.greeting.clone().unwrap_or_else(|| format!("running {}", types().join(", ")));
         let (shared, drain, threads) = (self.shared.clone(), self.shared.drain, tasks.threads.clone());
         shared.state().serving = Some((silo.caller().clone(), tasks));
         shared.wait.interrupt();
-        let _ = writeln!(std::io::stdout(), "{}", self.greeting);
+        let _ = writeln!(std::io::stdout(), "{greeting}");
         async move {
             let report_end = async {
                 host::until_stopped(silo.caller()).await;

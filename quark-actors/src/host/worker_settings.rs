@@ -46,6 +46,12 @@ impl WorkerSettings {
         Ok(self)
     }
 
+    /// Returns the error of a worker that would serve nothing.
+    #[must_use]
+    pub fn no_work() -> Error {
+        Error::new(ErrorKind::InvalidArgument, "a worker needs at least one task, actor type or handler")
+    }
+
     /// Returns the error of a worker that has no store.
     #[must_use]
     pub fn no_store() -> Error {

@@ -103,6 +103,8 @@ pub(super) struct SiloSummary {
     /// Other silos, or whoever asks, reach it through the database.
     pub(super) through_database: bool,
     pub(super) zone: Option<String>,
+    /// The types of its handlers, actors and tasks. `*` stands for a fallback handler.
+    pub(super) types: Vec<String>,
     /// `None` for a silo that announces none, such as an original silo or an entry of a static list.
     pub(super) version: Option<String>,
     /// `joining`, `active`, `draining` or `leaving`.
@@ -304,6 +306,7 @@ impl SiloSummary {
     pub(super) fn of(info: &SiloInfo) -> Self {
         Self {
             id: info.silo_id.to_string(),
+            types: info.type_names(),
             endpoint: info.endpoint.to_string(),
             zone: info.zone.clone(),
             version: info.version.clone(),

@@ -258,6 +258,11 @@ impl Request {
         self.0.origin.as_deref().unwrap_or_else(|| self.0.reply_route.sink.silo())
     }
 
+    /// Returns the router of the silo that has received the request.
+    pub(crate) fn receiver(&self) -> Option<Arc<dyn std::any::Any + Send + Sync>> {
+        self.0.reply_route.sink.metrics().router.get()?.upgrade()
+    }
+
     /// Returns true if TLS is used and the caller has no certificate.
     pub(crate) fn is_anonymous(&self) -> bool {
         self.0.reply_route.sink.is_anonymous()

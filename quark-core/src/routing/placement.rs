@@ -139,13 +139,16 @@ impl Placements {
                 }
             },
         };
-        let none = || no_silo(format!("no silo serves actor type {actor_type:?}"));
-        chosen.map(Cow::Borrowed).ok_or_else(none)
+        chosen.map(Cow::Borrowed).ok_or_else(|| none_serves(actor_type))
     }
 }
 
 fn pick(silos: &[SiloId], number: impl FnOnce() -> usize) -> Option<&SiloId> {
     (!silos.is_empty()).then(|| &silos[number() % silos.len()])
+}
+
+pub(crate) fn none_serves(actor_type: &str) -> Error {
+    no_silo(format!("no silo serves actor type {actor_type:?}"))
 }
 
 fn no_silo(message: String) -> Error {

@@ -342,7 +342,7 @@ impl Router {
     }
 
     /// Validates and completes a caller's envelope and returns its deadline.
-    fn prepare(
+    pub(crate) fn prepare(
         &self,
         envelope: Box<Envelope>,
         timeout: Option<Duration>,

@@ -67,6 +67,7 @@ impl SiloBuilder {
         inspector.set_router(&router);
         let engine = router.engine().clone();
         engine.metrics().set_tracer(self.tracer);
+        engine.metrics().router.get_or_init(|| Arc::<Router>::downgrade(&router));
         let receiver: Arc<dyn RequestReceiver> = router.clone();
         engine.start(Arc::downgrade(&receiver), Some(config.listen.clone())).await?;
         let bound = engine.endpoint().cloned().unwrap_or(config.listen);

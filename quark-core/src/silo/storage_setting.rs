@@ -47,6 +47,13 @@ impl SiloBuilder {
         }
     }
 
+    /// Names the store for actors, without an error if the silo gets none. Not a stable interface.
+    #[doc(hidden)]
+    pub fn storage_if_needed(mut self, url: String) -> Self {
+        (self.default_storage, self.lacks_defaults) = (Some(url), false);
+        self
+    }
+
     /// Returns the store that [`SiloBuilder::storage`] or the process names, if any. The first call opens it; the start reports an error.
     #[doc(hidden)]
     pub fn open_storage<S: Clone + Send + Sync + 'static>(

@@ -133,6 +133,15 @@ impl SiloInfo {
         self.actor_types.as_ref().is_none_or(|types| types.iter().any(|t| t == actor_type))
     }
 
+    /// Returns the program's types that it serves, for people. `*` stands for those of a fallback handler. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn type_names(&self) -> Vec<String> {
+        let named = self.actor_types.as_ref().unwrap_or(&self.actors).iter().map(String::as_str);
+        let own = named.filter(|name| !name.starts_with(crate::types::names::INTERNAL_PREFIX));
+        own.chain(self.actor_types.is_none().then_some("*")).map(str::to_owned).collect()
+    }
+
     /// Returns true if the silo is draining: it keeps its actors and gets no new ones.
     #[must_use]
     pub fn is_draining(&self) -> bool {

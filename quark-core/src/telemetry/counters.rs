@@ -27,6 +27,8 @@ pub(crate) struct SiloMetrics {
     pub(crate) traffic: Traffic,
     /// Records spans, if the program has set a tracer.
     pub(crate) tracer: OnceLock<Arc<dyn Tracer>>,
+    /// The router of the silo. Every request has a way here, and so finds its silo without a reference of its own.
+    pub(crate) router: OnceLock<std::sync::Weak<dyn std::any::Any + Send + Sync>>,
     /// The number of broken links per error kind, in the order of [`ErrorKind::ALL`].
     link_errors: [AtomicU64; ErrorKind::ALL.len()],
 }

@@ -40,12 +40,21 @@ const MAX_WARNINGS: usize = 256;
 
 /// The program or the default has decided where the log goes.
 static IS_CHOSEN: AtomicBool = AtomicBool::new(false);
+static IS_DEFAULT: AtomicBool = AtomicBool::new(false);
 
-/// Has warnings and errors written to standard error, unless the program has chosen otherwise. A silo with a store runs work that
-/// nobody waits for, and only the log tells of its failures.
+/// Has warnings and errors written to standard error, unless the program has chosen otherwise. Only the log tells of the failures
+/// of work that nobody waits for.
 pub(crate) fn use_default() {
     if !IS_CHOSEN.swap(true, Ordering::AcqRel) {
         host::log_to_stderr();
+        IS_DEFAULT.store(true, Ordering::Release);
+    }
+}
+
+/// Waits briefly until standard error has the messages so far, because the program may exit next.
+pub(crate) fn flush_default() {
+    if IS_DEFAULT.load(Ordering::Acquire) {
+        host::flush_log();
     }
 }
 
@@ -72,7 +81,7 @@ pub unsafe extern "C" fn quark_warn_once(message: *const c_char) -> quark_status
 }
 
 /// Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.
-/// Until this is called, a program that starts a silo with a store gets warnings and errors on standard error.
+/// Until this is called, warnings and errors go to standard error.
 /// The callback gets one message at a time, on a thread of its own.
 ///
 /// The previous callback first gets the messages logged before this call, then its finalizer runs, then this
@@ -101,6 +110,9 @@ pub unsafe extern "C" fn quark_set_log_callback(
                 unsafe { function(data.pointer(), record.level, target.as_ptr(), message.as_ptr()) };
             }) as LogReceiver
         });
-        host::set_log_receiver(max_level, receiver).inspect(|()| IS_CHOSEN.store(true, Ordering::Release))
+        host::set_log_receiver(max_level, receiver)?;
+        IS_CHOSEN.store(true, Ordering::Release);
+        IS_DEFAULT.store(false, Ordering::Release);
+        Ok(())
     })
 }

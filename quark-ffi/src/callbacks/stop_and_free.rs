@@ -7,6 +7,7 @@ use std::time::Duration;
 use quark_core::{Client, Error, ErrorKind, Membership, Result, Silo, Transport, host};
 
 use crate::callbacks::callbacks_and_finalizers::{CallbackHost, UserData};
+use crate::callbacks::log;
 
 pub(crate) trait Stoppable: Send + Sync + 'static {
     fn stop(&self, drain: Duration) -> impl Future<Output = Result<()>> + Send;
@@ -123,6 +124,7 @@ impl<T: Stoppable> CoreHandle<T> {
         // A callback that was running during a fork never returns in the child.
         if host.origin.is_current() {
             let _ = host.wait(host.finalized());
+            log::flush_default();
         }
     }
 }

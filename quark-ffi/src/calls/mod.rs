@@ -1,6 +1,7 @@
 //! The handles of silos and clients, and the calls that they make.
 
 pub mod async_sends;
+pub mod broadcast;
 pub mod call_many;
 pub mod calls_and_queries;
 pub mod client;

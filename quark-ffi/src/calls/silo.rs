@@ -2,7 +2,7 @@
 
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use quark_actors::storage::Store;
@@ -19,6 +19,7 @@ use crate::callbacks::callbacks_and_finalizers::CallbackHost;
 use crate::callbacks::stop_and_free::CoreHandle;
 use crate::calls::calls_and_queries::{CallArguments, CallOperations, quark_call_t, timeout};
 use crate::values::envelope::quark_envelope_t;
+use crate::values::request::quark_request_t;
 use crate::values::silo_info::quark_silo_list_t;
 
 /// A member of a cluster: runs handlers, owns a part of the ring and calls actors. Thread-safe until
@@ -56,7 +57,7 @@ impl quark_silo_t {
     }
 
     pub(crate) fn handle(&self) -> quark_core::Result<&CoreHandle<Silo>> {
-        let problem = "silo: is that of a turn, which only makes calls and queries";
+        let problem = "silo: is that of a turn or a request, which only makes calls and queries";
         self.handle.as_ref().ok_or_else(|| Error::new(ErrorKind::InvalidArgument, problem))
     }
 
@@ -67,6 +68,26 @@ impl quark_silo_t {
     pub(crate) fn caller(&self) -> &Caller {
         &self.calls.caller
     }
+}
+
+/// The silo that requests give their handlers. Its callback host owns it.
+pub(crate) type SiloOfRequests = OnceLock<Weak<OnceLock<quark_silo_t>>>;
+
+/// Returns the silo that has received a request, for calls and queries. It is valid until the request is consumed. It is not the
+/// pointer from `quark_silo_start`: it cannot be stopped, drained or freed. NULL for NULL, for a request to a transport, and after
+/// `quark_silo_free`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_request_silo(request: *const quark_request_t) -> *const quark_silo_t {
+    fn silo_of(request: &quark_request_t) -> Option<&quark_silo_t> {
+        host::check_fork().ok()?;
+        let find =
+            || Some(host::silo_data::<SiloOfRequests>(&request.request.silo()?).get()?.upgrade()? as _);
+        request.kept_silo().get_or_init(find).as_ref()?.downcast_ref::<OnceLock<quark_silo_t>>()?.get()
+    }
+    boundary::value_or(ptr::null(), || {
+        // SAFETY: quark.h requires NULL or a live request.
+        unsafe { request.as_ref() }.and_then(silo_of).map_or(ptr::null(), ptr::from_ref)
+    })
 }
 
 /// Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,

@@ -11,8 +11,7 @@ use crate::actors::tasks;
 use crate::base::boundary;
 use crate::base::pointer::{self, Out};
 use crate::base::status::{quark_error_t, quark_status_t};
-use crate::callbacks::log;
-use crate::calls::silo::quark_silo_t;
+use crate::calls::silo::{SiloOfRequests, quark_silo_t};
 use crate::cluster::{membership, ownership};
 use crate::settings::config::quark_config_t;
 use crate::settings::placement;
@@ -49,9 +48,6 @@ pub(super) fn start(
 ) -> quark_core::Result<(quark_silo_t, Option<WorkerTasks>, impl FnOnce() + use<>)> {
     let (mut settings, storage) = config.for_silo()?;
     let host = config.callback_host()?;
-    if storage.is_some() {
-        log::use_default();
-    }
     placement::install(&host, &config.placements, &mut settings);
     let has_actors = !config.actors.is_empty() || !config.tasks.is_empty();
     let (store, for_starts) = host.close_on_error(match &storage {
@@ -102,10 +98,9 @@ pub(super) fn start(
         store.lend_to(silo.caller());
         host.keep(Arc::new(store));
     }
-    if has_actors {
-        let _ = own_silo.set(quark_silo_t::without_handle(&silo, &host));
-        host.keep(own_silo);
-    }
+    let _ = own_silo.set(quark_silo_t::without_handle(&silo, &host));
+    host::silo_data::<SiloOfRequests>(silo.caller()).get_or_init(|| Arc::downgrade(&own_silo));
+    host.keep(own_silo);
     let open = silo.opener();
     let store_and_clock = of_silo.store.map(|store| (Arc::downgrade(&store), of_silo.clock));
     Ok((quark_silo_t::new(silo, host, store_and_clock), watched, open))

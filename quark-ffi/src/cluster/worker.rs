@@ -1,6 +1,6 @@
 //! Runs a worker as the whole life of a process.
 
-use quark_actors::host::{WorkerLife, WorkerSettings};
+use quark_actors::host::{WorkerLife, WorkerSettings, WorkerTasks};
 use quark_core::{Result, host};
 
 use crate::actors::tasks::TaskFunction;
@@ -10,7 +10,8 @@ use crate::calls::silo::quark_silo_free;
 use crate::cluster::silo_start::start;
 use crate::settings::config::{duration, quark_config_t};
 
-/// Runs the tasks and actors of a config until SIGTERM or SIGINT, and returns the exit code for `main`. See docs/languages/tasks.md.
+/// Runs the tasks, actors and handlers of a config until SIGTERM or SIGINT, and returns the exit code for `main`. Tasks and actors need a
+/// store, and handlers only a membership. See docs/languages/tasks.md.
 ///
 /// It first changes the config as `quark_config_from_env` does, and reads `QUARK_QUEUES`, `QUARK_MAX_TASKS` and `QUARK_DRAIN`. So the
 /// environment overrides the program, except that the worker does not start if the two name different stores or clusters.
@@ -43,12 +44,16 @@ fn live(config: &mut quark_config_t, drain_ms: u64) -> Result<()> {
     let settings = WorkerSettings { queues: config.queues.clone(), max_tasks: config.max_tasks, drain }
         .overridden_by_env()?;
     (config.queues, config.max_tasks) = (settings.queues.clone(), settings.max_tasks);
-    config.storage.as_ref().ok_or_else(WorkerSettings::no_store)?;
+    if !config.tasks.is_empty() || !config.actors.is_empty() {
+        config.storage.as_ref().ok_or_else(WorkerSettings::no_store)?;
+    } else if config.handler.is_none() && config.handlers.is_empty() {
+        return Err(WorkerSettings::no_work());
+    }
     let life =
         WorkerLife::begin(&settings, &Vec::from_iter(config.tasks.values().map(TaskFunction::settings)))?;
     let (silo, tasks, open) = start(config)?;
     open();
-    let serving = life.serve(silo.handle()?.core()?, tasks.expect("a worker has tasks"));
+    let serving = life.serve(silo.handle()?.core()?, tasks.unwrap_or_else(WorkerTasks::none));
     let (done, stopped) = host::result_channel();
     host::handle()?.spawn(async move {
         serving.await;

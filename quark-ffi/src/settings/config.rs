@@ -85,6 +85,7 @@ impl quark_config_t {
 
     /// Creates the host for the callbacks of one silo, client, membership or transport.
     pub(crate) fn callback_host(&self) -> Result<Arc<CallbackHost>> {
+        crate::callbacks::log::use_default();
         CallbackHost::new(self.callback_threads, self.event_loop.as_ref(), self.on_endings.as_ref())
     }
 

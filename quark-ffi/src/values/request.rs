@@ -1,7 +1,9 @@
 //! Received requests: their fields, and the functions that answer them.
 
+use std::any::Any;
 use std::ffi::c_char;
 use std::ptr;
+use std::sync::{Arc, OnceLock};
 
 use once_cell::race::OnceBox;
 use quark_core::{Request, Result};
@@ -31,11 +33,17 @@ struct RequestStrings {
     caller: LazyCString,
     traceparent: LazyCString,
     tracestate: LazyCString,
+    silo: OnceLock<Option<Arc<dyn Any + Send + Sync>>>,
 }
 
 impl quark_request_t {
     pub(crate) fn new(request: Request) -> Self {
         Self { request, strings: OnceBox::new() }
+    }
+
+    /// Keeps the silo that the program has asked for as long as the request. Its type is that of a higher layer.
+    pub(crate) fn kept_silo(&self) -> &OnceLock<Option<Arc<dyn Any + Send + Sync>>> {
+        &self.strings().silo
     }
 
     fn strings(&self) -> &RequestStrings {

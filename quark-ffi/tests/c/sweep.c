@@ -582,6 +582,13 @@ static quark_items_t *make_items(void) {
     return items;
 }
 
+static quark_replies_t *make_replies(void) {
+    quark_error_t *error = NULL;
+    quark_replies_t *replies = NULL;
+    OK(quark_silo_broadcast(lend_silo(), "T", "echo", QUARK_BYTES("x"), 60000, &replies, &error));
+    return replies;
+}
+
 static quark_call_t *make_call(void) {
     quark_call_t *call = NULL;
     CHECK(quark_silo_call_async(lend_silo(), "T", "1", "echo", QUARK_BYTES("x"), 60000, on_reply_aside, NULL, &call) == QUARK_OK);
@@ -652,6 +659,7 @@ LENT(quark_jobs_t, jobs)
 LENT(quark_parts_t, parts)
 LENT(quark_pages_t, pages)
 LENT(quark_items_t, items)
+LENT(quark_replies_t, replies)
 LENT(quark_context_t, context)
 LENT(quark_test_network_t, test_network)
 
@@ -756,6 +764,7 @@ int main(int given, char **arguments) {
     quark_parts_free(lent_parts);
     quark_pages_free(lent_pages);
     quark_items_free(lent_items);
+    quark_replies_free(lent_replies);
     quark_silo_free(lent_silo);
     quark_turn_free(lent_turn);
     end_lent_job();

@@ -478,6 +478,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
                 "parts",
                 "pages",
                 "items",
+                "replies",
                 "jobs",
                 "start_options",
             ];

@@ -5,6 +5,7 @@ from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, Opt
 
 from typing_extensions import disjoint_base
 
+from ._actors.base import _EitherSilo
 from ._runtime.errors import QuarkError
 from ._runtime.types import Call, Payload, Reminder, Seconds, SiloInfo, Strings
 
@@ -177,6 +178,9 @@ class Request:
     @property
     def encoding(self) -> str:
         """The encoding of the arguments as named by the caller, or an empty string."""
+    @property
+    def silo(self) -> _EitherSilo:
+        """The silo that has received the request. Read it in the handler, or in a context that was copied from it."""
     @property
     def message_id(self) -> str:
         """The message id."""
@@ -467,6 +471,9 @@ class Caller:
     def states(self, actor_type: str, timeout: Optional[Seconds]) -> Pages: ...
     def own_store(self) -> Optional[Jobs]: ...
     def jobs(self, timeout: Optional[Seconds]) -> Jobs: ...
+    def broadcast(
+        self, bridge: Optional[Bridge], message: Tuple[str, str, Payload], timeout: Optional[Seconds], current: _Current
+    ) -> Any: ...
     def call_many(
         self, bridge: Optional[Bridge], calls: Iterable[Call], timeout: Optional[Seconds], current: _Current
     ) -> Any: ...

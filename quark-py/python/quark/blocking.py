@@ -5,7 +5,7 @@ Thread-safe. Ctrl-C interrupts blocking methods in the main thread. Handlers mus
 """
 
 from types import TracebackType
-from typing import Any, Iterable, Iterator, List, Literal, Optional, Type, Union, overload
+from typing import Any, Dict, Iterable, Iterator, List, Literal, Optional, Type, Union, overload
 
 from . import _package_conflict
 from ._quark import Envelope, OwnershipWatch
@@ -150,6 +150,14 @@ class _BlockingMethods(Base):
         """
         admit_request()
         return results_or_raise(self._native.call_many(None, calls, timeout, current.get()), return_exceptions)
+
+    def broadcast(
+        self, actor_type: str, method: str, payload: Payload = b"", *, timeout: Optional[Seconds] = None
+    ) -> Dict[str, Union[bytes, QuarkError]]:
+        """Calls the handler of a type on each silo that serves it; see :meth:`quark.Silo.broadcast`."""
+        admit_request()
+        replies: Dict[str, Union[bytes, QuarkError]] = self._native.broadcast(None, (actor_type, method, payload), timeout, current.get())
+        return replies
 
     def notify(
         self,

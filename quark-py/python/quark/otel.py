@@ -52,7 +52,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     """Records a span for each call and each ``enqueue``, for each request that a handler or an actor handles, and for each attempt
     of a step.
 
-    Applies to silos that are created afterwards, and to all calls except :meth:`quark.Silo.call_many` and
+    Applies to silos that are created afterwards, and to all calls except :meth:`quark.Silo.call_many`, :meth:`quark.Silo.broadcast` and
     :meth:`quark.Silo.send`. New spans are children of the current span. If there is none, the
     tracer provider decides whether to sample a new trace. Has no effect the second time.
     """

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList};
+use pyo3::types::{PyBytes, PyDict, PyList};
 use quark_core::host::{self, Mailbox, ResultSender, Waiter};
-use quark_core::{BoxFuture, Request, Result, SiloId, Text, View};
+use quark_core::{BoxFuture, Replies, Request, Result, SiloId, Text, View};
 
 use crate::base::buffer;
 use crate::base::errors::{OrRaise as _, exception};
@@ -26,6 +26,8 @@ pub(crate) enum ReturnValue {
     View(Bytes),
     /// Results of several calls: a list of `bytes` and exceptions.
     Many(Vec<Result<Bytes>>),
+    /// The same as a dict.
+    BySilo(Replies),
     Envelope(Box<quark_core::Envelope>),
     Silos(Arc<View>),
     Other(Conversion),
@@ -49,6 +51,16 @@ impl ReturnValue {
                     }
                 }
                 list.into_any().unbind()
+            }
+            Self::BySilo(replies) => {
+                let dict = PyDict::new(py);
+                for (silo, result) in replies {
+                    match result {
+                        Ok(bytes) => dict.set_item(silo.as_str(), PyBytes::new(py, &bytes))?,
+                        Err(error) => dict.set_item(silo.as_str(), exception(py, &error)?)?,
+                    }
+                }
+                dict.into_any().unbind()
             }
             Self::Envelope(envelope) => Py::new(py, Envelope::from(*envelope))?.into_any(),
             Self::Silos(view) => version_and_silos(py, &view)?.unbind(),

@@ -257,6 +257,12 @@ impl Request {
         self.with(|request| request.caller().to_string())
     }
 
+    /// The silo that has received the request. Read it in the handler, or in a context that was copied from it.
+    #[getter]
+    fn silo<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        call_python(&py.import("quark._runtime.requests")?.getattr("running_silo")?, ())
+    }
+
     /// Seconds until the caller's deadline; 0.0 after it.
     #[getter]
     fn time_left(&self) -> f64 {

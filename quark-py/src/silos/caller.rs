@@ -8,7 +8,7 @@ use pyo3::types::{PyList, PyTuple};
 use quark_actors::host::{Follower, Start, StateListing};
 use quark_actors::jobs;
 use quark_actors::storage::ActorKey;
-use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, SiloId, host};
+use quark_core::{Broadcast, Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, SiloId, host};
 
 use crate::actors::collections::{Pages, Source};
 use crate::actors::inherited_context::{self, CallOrigin};
@@ -241,6 +241,26 @@ impl Caller {
             let make = || envelopes.into_iter().enumerate().map(call).collect();
             inherited_context::run_in(context, || host::batch(make))
         })
+    }
+
+    /// Calls each silo that serves a type. Returns a dict of results and exceptions.
+    fn broadcast<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        message: (Bound<'py, PyAny>, Bound<'py, PyAny>, Bound<'py, PyAny>),
+        timeout: &Bound<'py, PyAny>,
+        current: Option<CallOrigin<'py>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let caller = self.caller_for_calls(py)?;
+        let (actor_type, method) = (args::text("actor_type", &message.0)?, args::text("method", &message.1)?);
+        let to_itself = quark_core::Envelope::request(&*actor_type, caller.id().as_str(), "", "");
+        let broadcast = caller.broadcast(actor_type, method, args::payload("payload", &message.2)?);
+        let broadcast = args::timeout("timeout", timeout)?.into_iter().fold(broadcast, Broadcast::timeout);
+        let ended = async move { broadcast.await.map(ReturnValue::BySilo) };
+        let context = inherited_context::inherited(current.as_ref());
+        let ended = inherited_context::run_in(context, || host::inheriting(ended));
+        run_calls(py, bridge, self.blocking_calls(bridge, [&to_itself]), ended)
     }
 
     /// Sends a one-way request. Returns None if it was queued immediately. Waits if there is no link or the

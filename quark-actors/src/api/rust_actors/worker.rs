@@ -35,7 +35,7 @@ pub struct Worker {
     storage: Option<String>,
     options: Options,
     config: SiloConfig,
-    extend: Box<dyn FnOnce(SiloBuilder) -> SiloBuilder + Send>,
+    extensions: Vec<Box<dyn FnOnce(SiloBuilder) -> SiloBuilder + Send>>,
 }
 
 impl Worker {
@@ -47,7 +47,7 @@ impl Worker {
             storage: None,
             options: Options::default(),
             config: SiloConfig::new(SiloId::generate()),
-            extend: Box::new(|silo| silo),
+            extensions: Vec::new(),
         }
     }
 
@@ -86,10 +86,11 @@ impl Worker {
         self
     }
 
-    /// Adds actors, handlers or a tracer to the worker's silo. The function runs on the worker's runtime.
-    pub fn with(self, add: impl FnOnce(SiloBuilder) -> SiloBuilder + Send + 'static) -> Self {
-        let earlier = self.extend;
-        Self { extend: Box::new(|silo| add(earlier(silo))), ..self }
+    /// Adds actors, handlers or a tracer to the worker's silo. The function runs on the worker's runtime. A worker without tasks
+    /// needs no store.
+    pub fn with(mut self, add: impl FnOnce(SiloBuilder) -> SiloBuilder + Send + 'static) -> Self {
+        self.extensions.push(Box::new(add));
+        self
     }
 
     /// Runs the tasks on a runtime of their own until SIGTERM or SIGINT, and then lets them finish. Tasks may block their threads.
@@ -110,8 +111,14 @@ impl Worker {
         if let Some(id) = self.config.read_env_beside(&mut self.storage)? {
             self.config.silo_id = id;
         }
-        let storage =
-            self.config.take_defaults(self.storage.as_deref())?.ok_or_else(WorkerSettings::no_store)?;
+        let storage = self.config.take_defaults(self.storage.as_deref())?;
+        let has_tasks = !self.tasks.is_empty();
+        if has_tasks && storage.is_none() {
+            return Err(WorkerSettings::no_store());
+        }
+        if !has_tasks && self.extensions.is_empty() {
+            return Err(WorkerSettings::no_work());
+        }
         let described = self.tasks.iter().map(Task::settings).collect::<Result<Vec<_>>>()?;
         let life = WorkerLife::begin(&settings, &described)?;
         let slots = TaskSlots::new(settings.max_tasks, &self.options.clock)?;
@@ -123,8 +130,18 @@ impl Worker {
             .map_err(|error| Error::new(ErrorKind::Overloaded, format!("no runtime for tasks: {error}")))?;
         let tasks = self.tasks.into_iter().map(|task| task.blocking_on(&threads)).collect();
         runtime.block_on(async {
-            let silo = Silo::from_config(self.config).storage(storage).queues(settings.queues);
-            let silo = (self.extend)(add_tasks(silo, &self.options, &slots, tasks)).start().await?;
+            let mut silo = Silo::from_config(self.config).queues(settings.queues);
+            if has_tasks {
+                silo = add_tasks(
+                    storage.into_iter().fold(silo, SiloBuilder::storage),
+                    &self.options,
+                    &slots,
+                    tasks,
+                );
+            } else if let Some(storage) = storage {
+                silo = silo.storage_if_needed(storage);
+            }
+            let silo = self.extensions.into_iter().fold(silo, |silo, add| add(silo)).start().await?;
             life.serve(Arc::new(silo), WorkerTasks::new(slots, threads)).await;
             Ok::<_, Error>(())
         })?;

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
         stop: Any
         call: Any
         call_many: Any
+        broadcast: Any
         call_stream: Any
         notify: Any
         send: Any

@@ -69,7 +69,7 @@ def workers(found: "Sequence[Worker]", most: int) -> List[str]:
 def silos(report: Report, with_rates: bool) -> List[str]:
     """Returns a table of the silos."""
     rows = [["silo", "status", "health", "share", "actors", "running", "queued"]]
-    rows[0] += ["requests/s", "errors/s", "mean ms", "p99 ms"] if with_rates else ["uptime", "version", "address"]
+    rows[0] += ["requests/s", "errors/s", "mean ms", "p99 ms"] if with_rates else ["uptime", "version", "address", "types"]
     for silo in report["silos"]:
         is_known = silo["health"] != "unknown"
         health = "no answer" if silo["error"] else silo["health"]
@@ -80,9 +80,14 @@ def silos(report: Report, with_rates: bool) -> List[str]:
             row += rates(silo["requests"]) if is_known else ["-"] * 4
         else:
             address = "through the database" if silo["through_database"] else silo["endpoint"]
-            row += [duration(silo["uptime"]) if is_known else "-", silo["version"] or "-", address]
+            row += [duration(silo["uptime"]) if is_known else "-", silo["version"] or "-", address, _types(report, silo)]
         rows.append(row)
-    return output.table([[output.printable(cell) for cell in row] for row in rows], names=(0,))
+    return output.table([[output.printable(cell) for cell in row] for row in rows], names=(0,) if with_rates else (0, len(rows[0]) - 1))
+
+
+def _types(report: Report, silo: Dict[str, Any]) -> str:
+    """Leaves out the tasks, which have a table of their own."""
+    return ", ".join(name for name in silo.get("types", ()) if name not in report.get("task_queues", ())) or "-"
 
 
 def links(report: Report) -> List[str]:

@@ -15,7 +15,7 @@ from .options import NoCluster, Options, UsageError, actor_key
 HELP = "show the queues, tasks, workers and problems of a cluster, or one actor"
 DESCRIPTION = """\
 Shows the problems of a cluster, the jobs that wait in its queues and at its limits, the fairness keys with the most waiting jobs,
-its tasks, its workers, and all silos with their health. After a crash, it names the jobs that were running. The exit code is 1 if
+its tasks, its workers, and all silos with their health and their types. After a crash, it names the jobs that were running. The exit code is 1 if
 no silo runs, or if one does not answer, is not healthy, or sees other silos than most do. With KEY, shows one actor: its silo,
 the method that it runs, the calls that wait, its timers, reminders, messages and jobs, its last error and its state."""
 

@@ -148,6 +148,14 @@ def running_handler_context() -> Optional[HandlerContext]:
     return _running_context.get()
 
 
+def running_silo() -> Any:
+    """Returns what ``Request.silo`` stands for."""
+    context = _running_context.get()
+    if context is None or (silo := context.silo()) is None:
+        raise RuntimeError("request.silo is available only in the handler of a silo; read it before the request goes to another thread")
+    return silo
+
+
 def running_cluster() -> Optional[str]:
     """Returns the name of the cluster whose handler or actor the running code is."""
     context = _running_context.get()

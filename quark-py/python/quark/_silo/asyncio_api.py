@@ -2,7 +2,7 @@
 
 import asyncio
 from types import TracebackType
-from typing import Any, AsyncIterator, Iterable, List, Literal, Optional, Tuple, Type, Union, overload
+from typing import Any, AsyncIterator, Dict, Iterable, List, Literal, Optional, Tuple, Type, Union, overload
 
 from .. import blocking as _blocking
 from .._quark import Envelope, OwnershipWatch
@@ -184,6 +184,19 @@ class _AsyncMethods(Base):
         admit_request()
         begun = self._native.call_many(bridge(), calls, timeout, current.get())
         return results_or_raise(await wait_for(begun), return_exceptions)
+
+    async def broadcast(
+        self, actor_type: str, method: str, payload: Payload = b"", *, timeout: Optional[Seconds] = None
+    ) -> Dict[str, Union[bytes, QuarkError]]:
+        """Calls the handler of a type on each active silo that serves it, and returns the reply or the error of each by its id.
+
+        The ``actor_id`` of each request is the id of its silo. Raises :class:`quark.NoSiloError` if no silo serves the type, and
+        :class:`quark.InvalidArgumentError` for a type of actors.
+        """
+        admit_request()
+        begun = self._native.broadcast(bridge(), (actor_type, method, payload), timeout, current.get())
+        replies: Dict[str, Union[bytes, QuarkError]] = await wait_for(begun)
+        return replies
 
     async def notify(
         self,

@@ -15,14 +15,16 @@ from ..._runtime.configuration import CHOSEN, DEFAULT_CLUSTER
 from ..._silo import environment, local_cluster
 from ..options import Options, add_cluster, count, seconds
 
-HELP = "run the tasks and actors of a module"
+HELP = "run the tasks, actors or handlers of a module"
 DESCRIPTION = """\
-Runs a silo with the tasks and actors of a program until Ctrl-C or SIGTERM, then leaves the cluster.
+Runs a silo with the tasks, actors or handlers of a program until Ctrl-C or SIGTERM, then leaves the cluster.
 
   quark run shop            the tasks and actor classes that the module or package defines, or lists in __all__
   quark run shop.py         the same for a file
   quark run shop:Cart       one class or task; the name may also be that of a functools.partial, or of a list
   quark run shop:lifespan   what a function with @contextlib.asynccontextmanager yields; it ends after the silo
+
+For handlers, a lifespan yields {"handlers": {"Greeter": greet}}. They need no store.
 
 Settings come from the options, quark.configure, and the variables of Silo.from_env. Without any, the store is
 .quark/states.db, and other programs in this folder find it. A store in PostgreSQL or Redis is also the membership,

@@ -53,8 +53,8 @@ class Program:
             if given.keys() & options.keys():
                 raise _refused(f"{target} yields {min(given.keys() & options.keys())}, as another lifespan has")
             options.update(given)
-        if not actors:
-            raise _refused(f"{' and '.join(self._lifespans)} yields no actors")
+        if not (actors or options.get("handlers") or options.get("handler")):
+            raise _refused(f"{' and '.join(self._lifespans)} yields no actors, tasks or handlers")
         if warns:
             _warn_of_imported(actors, self._modules)
         tasks = [task for task in actors if isinstance(task, Task)]

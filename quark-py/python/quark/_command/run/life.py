@@ -70,6 +70,7 @@ class Life:
     def __init__(self, options: dict[str, Any], manager: Manager) -> None:
         self._tell, self._supervisor, self._greets = manager.tell, manager.supervisor, manager.greets
         self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
+        self._handled = [*(options.get("handlers") or ()), *["*"] * (options.get("handler") is not None)]
         self._storage = options.get("storage") or "memory://"
         self.has_lasting_store = not (isinstance(self._storage, str) and self._storage.startswith("memory:"))
         self._tasks = own_tasks(options) or [task.name for task in options["tasks"]]
@@ -224,15 +225,18 @@ class Life:
 
     def _greeting(self) -> list[str]:
         stored = "states" if self._types else "jobs"
-        lines = [f"running {', '.join([*self._types, *self._work])}; {stored} are in {_place_of(self._storage)}"]
+        place = f"; {stored} are in {_place_of(self._storage)}" if self._types or self._tasks else ""
+        lines = [f"running {', '.join([*self._types, *self._handled, *self._work])}{place}"]
         if self.silo.http_endpoint:
             lines.append(f"the page is at http://{self.silo.http_endpoint}")
         if local_cluster.runs():
             lines.append("in another terminal, in this folder:")
             if self._types:
                 commands = "actors", f"call {self._types[0]} ID METHOD", "top"
-            else:
+            elif self._tasks:
                 commands = f"call {self._tasks[0]} ARGUMENT…", "jobs list", "top"
+            else:
+                commands = "status", f"call {self._handled[0].replace('*', 'TYPE')} ID METHOD", "top"
             lines += [f"  {suggestions.program()} {words}" for words in commands]
         return lines
 

@@ -93,7 +93,7 @@ class Service(NamedTuple):
         return 1  # A lifespan has caught the silo's error.
 
     async def _start_pool(self, life: Life, options: "dict[str, Any]", of_pool: keeper.Keeper, stack: contextlib.ExitStack) -> None:
-        if not life.has_lasting_store:
+        if options["tasks"] and not life.has_lasting_store:
             raise UsageError(f"--pool {self.pool} needs a store that outlasts a process, not one in memory", "quark run")
         outside = [task.name for task in options["tasks"] if task._definition.method.is_async]
         if len(outside) == len(options["tasks"]):

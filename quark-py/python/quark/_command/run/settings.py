@@ -46,6 +46,7 @@ class Settings:
         self._folder = local_cluster.FOLDER.absolute()  # The program may leave it.
         self._first_id = _quark.variable("QUARK_SILO_ID")
         self._storage: object = None
+        self._needs_store = True
 
     def resolve(self, options: dict[str, Any], stack: contextlib.AsyncExitStack) -> dict[str, Any]:
         """Returns the program's `options` with the chosen settings. Other programs find them until `stack` ends."""
@@ -63,7 +64,8 @@ class Settings:
         # For the programs that tasks start. The code may keep its password out of the environment on purpose.
         shared = {name for name in values if choice.sources[name].startswith((_DEFAULT, "Django", "--"))}
         environment.provide({name: local_cluster.file_url(values[name]) or values[name] for name in shared} | others)
-        return {**others, **options, **values, "storage": self._storage}
+        self._needs_store = bool(options["actors"] or options["tasks"])
+        return {**others, **options, **values, "storage": self._storage if self._needs_store else None}
 
     def _choose(self, options: Mapping[str, Any]) -> Choice:
         default = Source(_DEFAULT, local_cluster.DEFAULT_STORAGE) if self._launch.ports else None
@@ -113,6 +115,8 @@ class Settings:
         members = "the silos on this machine" if of_members == _DEFAULT else _described(choice.membership)
         if of_members == "the store":
             members, of_members = of_members, _DEFAULT
+        if not self._needs_store:
+            return log.info("membership: %s (%s); cluster: %s (%s)", members, of_members, choice.cluster, of_cluster)
         text = "store: %s (%s); membership: %s (%s); cluster: %s (%s)"
         log.info(text, _described(self._storage), of_store, members, of_members, choice.cluster, of_cluster)
         if not self._warns:
