@@ -722,7 +722,7 @@ quark_bytes_view_t quark_turn_arguments(const quark_turn_t *turn);
 
 /**
  * A received request. Its owner must consume it exactly once, with `quark_request_reply`,
- * `quark_request_fail` or `quark_request_free`, and must not use it afterwards. It may be passed to another
+ * `quark_request_fail`, `quark_request_fail_with` or `quark_request_free`, and must not use it afterwards. It may be passed to another
  * thread, but only one thread may use it at a time. Everything obtained from it is valid until it is
  * consumed.
  */
@@ -3106,6 +3106,20 @@ quark_status_t quark_context_with_trace(const quark_context_t *context,
                                         quark_error_t **error);
 
 /**
+ * Copies a context, and adds a pair to the metadata of the calls that are made in the copy. `context` may be NULL. A key
+ * consists of `a-z 0-9 . _ -`, and a value has no control characters. The handler's own calls do not inherit metadata.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_PAYLOAD_TOO_LARGE` above 8 KiB in all.
+ *
+ * Free `copy` with `quark_context_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_context_with_metadata(const quark_context_t *context,
+                                           const char *key,
+                                           const char *value,
+                                           quark_context_t **copy,
+                                           quark_error_t **error);
+
+/**
  * Runs `work` at once, on this thread. Its calls inherit the context, as if the original callback made them.
  */
 quark_status_t quark_context_run(const quark_context_t *context, quark_work_fn work, void *user_data);
@@ -3940,6 +3954,13 @@ const char *quark_request_traceparent(const quark_request_t *request);
 const char *quark_request_tracestate(const quark_request_t *request);
 
 /**
+ * Returns the first value of a key in the request's metadata; NULL if there is none. Callers add metadata with
+ * `quark_context_with_metadata`.
+ */
+const char *quark_request_metadata(const quark_request_t *request,
+                                   const char *key);
+
+/**
  * Returns the arguments. The view is valid until the request is consumed, and may be passed to
  * `quark_request_reply`.
  */
@@ -3991,9 +4012,110 @@ quark_status_t quark_request_reply(quark_request_t *request, quark_bytes_view_t 
 quark_status_t quark_request_fail(quark_request_t *request, const char *message);
 
 /**
+ * A handler's own reason for a `QUARK_HANDLER_FAILED`; see `quark_request_fail_with`. The names and numbers are gRPC's
+ * status codes.
+ */
+typedef int32_t quark_handler_code_t;
+
+/**
+ * The same as `quark_request_fail`, with a code that the caller reads with `quark_error_handler_code`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` if `handler_code` is no `QUARK_CODE_...` constant, or if `message` is NULL or not UTF-8;
+ * the caller gets `QUARK_HANDLER_FAILED` even then.
+ */
+quark_status_t quark_request_fail_with(quark_request_t *request,
+                                       quark_handler_code_t handler_code,
+                                       const char *message);
+
+/**
  * Frees a request without an answer: the caller gets `QUARK_HANDLER_FAILED`. NULL is allowed.
  */
 void quark_request_free(quark_request_t *request);
+
+/**
+ * The operation was cancelled.
+ */
+#define QUARK_CODE_CANCELLED 1
+
+/**
+ * No other code fits.
+ */
+#define QUARK_CODE_UNKNOWN 2
+
+/**
+ * The request is wrong, whatever the state of the service.
+ */
+#define QUARK_CODE_INVALID_ARGUMENT 3
+
+/**
+ * The time ran out.
+ */
+#define QUARK_CODE_DEADLINE_EXCEEDED 4
+
+/**
+ * What the request names does not exist.
+ */
+#define QUARK_CODE_NOT_FOUND 5
+
+/**
+ * What the request would create exists.
+ */
+#define QUARK_CODE_ALREADY_EXISTS 6
+
+/**
+ * The caller may not do this.
+ */
+#define QUARK_CODE_PERMISSION_DENIED 7
+
+/**
+ * A quota or some other resource is used up.
+ */
+#define QUARK_CODE_RESOURCE_EXHAUSTED 8
+
+/**
+ * The state of the service does not allow the request.
+ */
+#define QUARK_CODE_FAILED_PRECONDITION 9
+
+/**
+ * The request lost against a concurrent one.
+ */
+#define QUARK_CODE_ABORTED 10
+
+/**
+ * The request goes beyond the valid range.
+ */
+#define QUARK_CODE_OUT_OF_RANGE 11
+
+/**
+ * The service has no such method.
+ */
+#define QUARK_CODE_UNIMPLEMENTED 12
+
+/**
+ * The service has a defect.
+ */
+#define QUARK_CODE_INTERNAL 13
+
+/**
+ * The service cannot answer now.
+ */
+#define QUARK_CODE_UNAVAILABLE 14
+
+/**
+ * Data is lost or corrupt.
+ */
+#define QUARK_CODE_DATA_LOSS 15
+
+/**
+ * The request has no valid credentials.
+ */
+#define QUARK_CODE_UNAUTHENTICATED 16
+
+/**
+ * Returns the code that the handler has given to its failure; 0 if there is none, and for NULL.
+ */
+quark_handler_code_t quark_error_handler_code(const quark_error_t *error);
 
 /**
  * Maximum number of requests or outcomes passed to one batch callback.
@@ -4803,6 +4925,11 @@ quark_status_t quark_keep_unknown_members(quark_bytes_view_t stored,
  * Text: the W3C tracestate, which belongs to the traceparent.
  */
 #define QUARK_ENVELOPE_TRACESTATE 26
+
+/**
+ * Number: the handler's own code of an error, a `QUARK_CODE_...` constant.
+ */
+#define QUARK_ENVELOPE_HANDLER_CODE 50
 
 /**
  * Creates an empty envelope. Before it can be sent, the actor's type and id must be set.

@@ -23,6 +23,9 @@ pytest.register_assert_rewrite("behaviour")
 # As in pyproject.toml, for the runs of pytest that tests start.
 os.environ["PYTEST_ADDOPTS"] = f"{os.environ.get('PYTEST_ADDOPTS', '')} -p no:langsmith_plugin"
 
+# Otherwise grpcio's fork handlers end some forked children before they can execute another program.
+os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+
 #: How the shared Redis runs, once a test has used it.
 REDIS = pytest.StashKey[str]()
 

@@ -7,6 +7,7 @@ import hashlib
 import json
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import sys
@@ -32,7 +33,7 @@ def compiled(source: pathlib.Path, *flags: str) -> pathlib.Path:
     """Returns the program of a file in C or C++. It is compiled again only if the file or a header has changed."""
     variable, compiler, standard = ("CC", "cc", "c11") if source.suffix == ".c" else ("CXX", "c++", "c++17")
     command = [os.environ.get(variable, compiler), f"-std={standard}", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}"]
-    command += [*flags, str(source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
+    command += [str(source), *flags, f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
     texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").rglob("*.h*")))]
     program = BUILT / "programs" / f"{source.name}-{hashlib.sha256(repr([command, texts]).encode()).hexdigest()[:16]}"
     program.parent.mkdir(exist_ok=True)
@@ -44,6 +45,14 @@ def compiled(source: pathlib.Path, *flags: str) -> pathlib.Path:
             subprocess.run([*command, "-o", str(unfinished)], check=True)
             unfinished.rename(program)
     return program
+
+
+def protobuf_flags() -> Optional[list[str]]:
+    """Returns the flags that link a program in C++ with protobuf; None if that is not installed."""
+    if not shutil.which("protoc") or not shutil.which("pkg-config"):
+        return None
+    found = subprocess.run(["pkg-config", "--cflags", "--libs", "protobuf"], capture_output=True, text=True)
+    return found.stdout.split() if found.returncode == 0 else None
 
 
 def _first_line(keeper: "subprocess.Popen[str]") -> str:

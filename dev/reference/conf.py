@@ -21,7 +21,7 @@ html_theme_options = {"description": "for Python", "page_width": "75rem", "sideb
 html_sidebars = {"**": ["about.html", "searchfield.html", "localtoc.html"]}
 html_copy_source = html_show_sphinx = add_module_names = False
 maximum_signature_line_length = 100
-autodoc_mock_imports = ["asgiref", "django", "pydantic", "pydantic_ai", "pydantic_core", "sqlalchemy"]
+autodoc_mock_imports = ["asgiref", "django", "grpc", "pydantic", "pydantic_ai", "pydantic_core", "sqlalchemy"]
 autodoc_mock_imports.append("quark.pydantic_ai._internals")  # The subclass of a mock takes no type parameter.
 autoclass_content = "both"
 autodoc_member_order = "bysource"

@@ -258,10 +258,10 @@ private:
     static void answer(Request &request, Answer &&answer) {
         using Kind = std::decay_t<Answer>;
         if constexpr (std::is_same_v<Kind, Error>) {
-            if (request) static_cast<void>(request.try_fail(answer.message()));
+            if (request) static_cast<void>(request.try_fail(answer));
         } else if constexpr (detail::IsResult<Kind>::value) {
             if (!answer) {
-                if (request) static_cast<void>(request.try_fail(answer.error().message()));
+                if (request) static_cast<void>(request.try_fail(answer.error()));
             } else if constexpr (!std::is_same_v<Kind, Result<void>>) {
                 Config::answer(request, *std::forward<Answer>(answer));
             }
@@ -272,16 +272,18 @@ private:
         }
     }
 
-    /// Runs a user callable. If it throws, passes the exception's message to `fail`.
+    /// Runs a user callable. If it throws, passes the Error, or one with the exception's message, to `fail`.
     template <class Work, class Fail>
     static void guarded(Work &&work, Fail &&fail) noexcept {
 #if QUARK_HPP_EXCEPTIONS
         try {
             work();
+        } catch (const Error &error) {
+            fail(error);
         } catch (const std::exception &error) {
-            fail(error.what());
+            fail(Error(QUARK_HANDLER_FAILED, error.what()));
         } catch (...) {
-            fail("an exception that is no std::exception");
+            fail(Error(QUARK_HANDLER_FAILED, "an exception that is no std::exception"));
         }
 #else
         static_cast<void>(fail);
@@ -304,7 +306,7 @@ private:
                     }
                 });
             },
-            [&](const char *why) {
+            [&](const Error &why) {
                 if (request) static_cast<void>(request.try_fail(why));
             });
     }
@@ -314,7 +316,7 @@ private:
         const detail::Callbacks running;
         std::vector<Request> requests(raw, raw + count);
         guarded([&] { detail::callable<F>(user_data)(requests); },
-                [&](const char *why) {
+                [&](const Error &why) {
                     for (Request &request : requests) {
                         if (request) static_cast<void>(request.try_fail(why));
                     }
@@ -344,7 +346,7 @@ private:
                 std::memcpy(password, given.second.c_str(), given.second.size() + 1);
                 gave = !given.second.empty();
             },
-            [](const char *) {});
+            [](const Error &) {});
         return gave;
     }
 
@@ -373,7 +375,7 @@ private:
                 }
                 if (!chose) write("the chosen id is too long", chosen);
             },
-            [&](const char *why) { write(why, chosen); });
+            [&](const Error &why) { write(why.message(), chosen); });
         return chose;
     }
 

@@ -29,6 +29,7 @@ public:
     explicit Error(quark_error_t *error)
         : code_(quark_error_code(error)),
           delivered_(quark_error_delivered(error)),
+          handler_code_(quark_error_handler_code(error)),
           retryable_(quark_error_retryable(error)),
           view_version_(quark_error_view_version(error)),
           message_(error == nullptr ? quark_status_name(code_) : quark_error_message(error)),
@@ -49,8 +50,18 @@ public:
         return error;
     }
 
+    /// Creates the error with which a handler fails its request on purpose, by returning or throwing it. The caller gets
+    /// QUARK_HANDLER_FAILED, with the message and this QUARK_CODE_... constant as handler_code().
+    static Error of_handler(quark_handler_code_t handler_code, std::string message) {
+        Error error(QUARK_HANDLER_FAILED, std::move(message));
+        error.handler_code_ = handler_code;
+        return error;
+    }
+
     /// The status code, a QUARK_... constant.
     quark_status_t code() const noexcept { return code_; }
+    /// The code that the handler has given to its failure, or 0. A handler that returns the error of a call does not pass it on.
+    quark_handler_code_t handler_code() const noexcept { return handler_code_; }
     /// The name of the code, for example "TIMEOUT".
     std::string_view name() const noexcept { return detail::view(quark_status_name(code_)); }
     /// The delivery state of the request: QUARK_DELIVERED_NO, _YES or _UNKNOWN.
@@ -77,6 +88,7 @@ private:
 
     quark_status_t code_;
     std::int32_t delivered_ = 0;
+    quark_handler_code_t handler_code_ = 0;
     bool retryable_ = false, is_own_refusal_ = false;
     std::uint64_t view_version_ = 0;
     std::string message_, data_;
@@ -370,6 +382,20 @@ public:
         quark_context_with_trace(context_.get(), traceparent.c_str(), tracestate.c_str(), &traced, nullptr);
         return traced != nullptr ? Context(traced, {traceparent, tracestate}, step_) : *this;
     }
+
+    /// Returns a copy whose calls carry one more pair of metadata; see quark_context_with_metadata.
+    Result<Context> try_with_metadata(std::string_view key, std::string_view value) const {
+        detail::Arguments arguments;
+        const std::string name = arguments.text("key", key);
+        if (arguments.problem()) return *arguments.problem();
+        if (value.find('\0') != value.npos) return detail::invalid("metadata", '"' + name + '"', "the value of this key has a NUL inside");
+        return detail::made<quark_context_t>(
+            [&](auto **copy, auto **error) { return quark_context_with_metadata(context_.get(), name.c_str(), std::string(value).c_str(), copy, error); },
+            [&](quark_context_t *copy) { return Context(copy, trace_, step_); });
+    }
+#if QUARK_HPP_EXCEPTIONS
+    Context with_metadata(std::string_view key, std::string_view value) const { return try_with_metadata(key, value).value(); }
+#endif
 
     /// Runs a callable at once. Calls that it makes inherit the context.
     template <class F>

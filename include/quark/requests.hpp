@@ -27,6 +27,11 @@ public:
     /// The silo that has received it, for calls and queries.
     OwnSilo silo() const;
     BytesView payload() const { return quark_request_payload(request_.get()); }
+    /// The first value of a key in the metadata that the caller has sent; see Context::with_metadata().
+    std::optional<std::string_view> metadata(const std::string &key) const {
+        const char *const value = quark_request_metadata(request_.get(), key.c_str());
+        return value == nullptr ? std::nullopt : std::optional<std::string_view>(value);
+    }
     /// When the request was made, by its sender's clock.
     std::chrono::time_point<std::chrono::system_clock, std::chrono::milliseconds> timestamp() const {
         return decltype(timestamp())(std::chrono::milliseconds(quark_request_timestamp(request_.get())));
@@ -48,10 +53,13 @@ public:
         return replied;
     }
     /// Fails the request with a message, which ends at its first NUL. Consumes the request, whatever the result.
-    Result<void> try_fail(std::string_view message) {
-        const Error error(QUARK_HANDLER_FAILED, std::string(message));
+    Result<void> try_fail(std::string_view message) { return try_fail(Error(QUARK_HANDLER_FAILED, std::string(message))); }
+    /// The same with the message of an error, and with its code if Error::of_handler() has created it.
+    Result<void> try_fail(const Error &error) {
         span_.end(&error);
-        return detail::said(quark_request_fail(request_.release(), error.message().c_str()));
+        const bool has_own_code = error.handler_code() != 0 && error.get() == nullptr;
+        return detail::said(has_own_code ? quark_request_fail_with(request_.release(), error.handler_code(), error.what())
+                                         : quark_request_fail(request_.release(), error.what()));
     }
     /// Sends a part of the answer, before the reply. Blocks if the caller falls behind. See quark_request_send_part.
     Result<void> try_send_part(BytesView part) {
@@ -64,6 +72,7 @@ public:
     void reply(BytesView payload) { try_reply(payload).value(); }
     void send_part(BytesView part) { try_send_part(part).value(); }
     void fail(std::string_view message) { try_fail(message).value(); }
+    void fail(const Error &error) { try_fail(error).value(); }
 #endif
 
 private:

@@ -142,6 +142,35 @@ static char *read_parts(char *order) {
     return numbers;
 }
 
+struct denial {
+    const char *type;
+    quark_error_t *error;
+};
+
+static void call_deny(void *user_data) {
+    struct denial *denial = user_data;
+    quark_bytes_t *reply = NULL;
+    quark_silo_call(silo, denial->type, "1", "deny", bytes(""), 0, &reply, &denial->error);
+    quark_bytes_free(reply);
+}
+
+static void denied(quark_request_t *request, const char *type) {
+    struct denial denial = {type, NULL};
+    if (quark_request_metadata(request, "why") != NULL) {
+        call_deny(&denial);
+        quark_request_fail(request, quark_error_message(denial.error));
+    } else {
+        char text[512];
+        quark_context_t *context = NULL;
+        quark_context_with_metadata(NULL, "why", "grüße", &context, NULL);
+        quark_context_run(context, call_deny, &denial);
+        quark_context_free(context);
+        snprintf(text, sizeof text, "%d %s", (int)quark_error_handler_code(denial.error), quark_error_message(denial.error));
+        quark_request_reply(request, bytes(text));
+    }
+    quark_error_free(denial.error);
+}
+
 static void on_request(void *user_data, quark_request_t *request) {
     (void)user_data;
     const char *method = quark_request_method_name(request);
@@ -152,6 +181,11 @@ static void on_request(void *user_data, quark_request_t *request) {
         quark_request_reply(request, payload);
     } else if (strcmp(method, "fail") == 0) {
         quark_request_fail(request, text);
+    } else if (strcmp(method, "deny") == 0) {
+        const char *why = quark_request_metadata(request, "why");
+        quark_request_fail_with(request, QUARK_CODE_NOT_FOUND, why != NULL ? why : "nothing");
+    } else if (strcmp(method, "denied") == 0) {
+        denied(request, text);
     } else if (strcmp(method, "relay") == 0) {
         relay(request, text);
     } else if (strcmp(method, "count") == 0) {

@@ -69,10 +69,21 @@ static std::string read_parts(const std::string &order) {
     return numbers;
 }
 
+static std::string denied(const std::string &type) {
+    std::string seen;
+    quark::Context::current().with_metadata("other", "x").with_metadata("why", "grüße").run([&] {
+        const quark::Error error = silo->try_call(type, "1", "deny").error();
+        seen = std::to_string(error.handler_code()) + " " + error.message();
+    });
+    return seen;
+}
+
 static std::string on_request(quark::Request &request) {
     const std::string method(request.method()), payload(request.payload());
     if (method == "echo") return payload;
     if (method == "fail") throw std::runtime_error(payload);
+    if (method == "deny") throw quark::Error::of_handler(QUARK_CODE_NOT_FOUND, std::string(request.metadata("why").value_or("nothing")));
+    if (method == "denied") return request.metadata("why") ? silo->call(payload, "1", "deny").str() : denied(payload);
     if (method == "left") return std::to_string(request.time_left().count());
     if (method == "counts") return std::to_string(waiting) + " " + std::to_string(given_up);
     if (method == "relay") return relay(payload);

@@ -28,6 +28,10 @@ class Program:
             return request.payload
         if method == "fail":
             raise ValueError(text)
+        if method == "deny":
+            raise quark.HandlerFailedError(request.metadata.get("why", "nothing"), handler_code=quark.HandlerCode.NOT_FOUND)
+        if method == "denied":
+            return await (self.silo.call(text, "1", "deny") if "why" in request.metadata else self.denied(text))
         if method == "left":
             return b"%d" % (request.time_left * 1000)
         if method == "counts":
@@ -54,6 +58,12 @@ class Program:
         target, method, timeout_ms, payload = order.split(" ", 3)
         data = bytes(int(payload[1:])) if payload.startswith("#") else payload.encode()
         return await outcome(self.silo.call(target, "1", method, data, timeout=int(timeout_ms) / 1000))
+
+    async def denied(self, target: str) -> bytes:
+        try:
+            return await self.silo.call(target, "1", "deny", metadata={"other": "x", "why": "grüße"})
+        except quark.HandlerFailedError as error:
+            return b"%d %s" % (error.handler_code, error.message.encode())
 
     async def cancel(self, target: str) -> bytes:
         async def begun() -> int:

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quark_core::{Caller, Envelope, Error, ErrorKind, Request, Result, Silo, Tls};
+use quark_core::{Caller, Envelope, Error, ErrorKind, HandlerCode, Metadata, Request, Result, Silo, Tls};
 
 struct Program {
     own_type: String,
@@ -43,6 +43,13 @@ impl Program {
         };
         let timeout = Duration::from_millis(number(timeout_ms) as u64);
         Ok(outcome(self.silo().call((target, "1"), method, payload).timeout(timeout).await))
+    }
+
+    async fn denied(&self, target: &str) -> Result<String> {
+        let metadata = Metadata::default().with("other", "x")?.with("why", "grüße")?;
+        let error =
+            self.silo().call((target, "1"), "deny", "").metadata(metadata).await.expect_err("it denies");
+        Ok(format!("{} {}", HandlerCode::number_of(error.handler_code()), error.message()))
     }
 
     async fn cancel(&self, target: &str) -> Result<String> {
@@ -97,6 +104,12 @@ impl Program {
         match request.method_name() {
             "echo" => Ok(text),
             "fail" => Err(Error::new(ErrorKind::HandlerFailed, text)),
+            "deny" => Err(Error::of_handler(
+                HandlerCode::NotFound,
+                request.metadata().get("why").unwrap_or("nothing"),
+            )),
+            "denied" if request.metadata().is_empty() => self.denied(&text).await,
+            "denied" => self.text(&text, "deny", "").await,
             "left" => Ok(request.time_left().as_millis().to_string()),
             "counts" => {
                 let [waiting, given_up] =

@@ -141,6 +141,14 @@ async def test_errors_pass_between_all_languages(cluster):
         assert (await cluster.call(caller, "Cobol", "echo")).startswith("NO_SILO no "), caller
 
 
+async def test_codes_and_metadata_pass_between_all_languages_and_no_further(cluster):
+    for caller, callee in PAIRS:
+        assert await cluster.ask(caller, "denied", callee) == "5 grüße", (caller, callee)
+        with pytest.raises(quark.HandlerFailedError) as uncaught:
+            await cluster.client.call(caller, "1", "denied", callee.encode(), metadata={"why": "secret"})
+        assert (uncaught.value.handler_code, uncaught.value.message) == (None, "nothing"), (caller, callee)
+
+
 async def test_deadlines_pass_between_all_languages(cluster):
     for caller, callee in PAIRS:
         before = await cluster.given_up(callee)

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.one_python
 LAYERS = [
     {"_pytest", "django"},
     {"__main__", "_command"},
-    {"__init__", "_configure", "_sqlalchemy_commits", "admin", "otel", "prometheus", "pydantic_ai", "sql", "sqlalchemy", "testing"},
+    {"__init__", "_configure", "_sqlalchemy_commits", "admin", "grpc", "otel", "prometheus", "pydantic_ai", "sql", "sqlalchemy", "testing"},
     {"_tasks"},
     {"_silo", "blocking"},
     {"_host", "_sql", "storage"},

@@ -4,11 +4,6 @@ It sends no metadata. Tests use it to check that silos work with such peers. It 
 and imports nothing from Quark.
 """
 
-import os
-
-# Otherwise grpcio's fork handlers end some forked children before they can execute another program.
-os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
-
 from .client import StockClient
 from .messages import METHOD_PATH, EnvelopeMessage, decode, encode, new_message
 from .server import Handler, StockServer

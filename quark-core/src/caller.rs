@@ -30,6 +30,7 @@ use crate::types::call_key::CallKey;
 use crate::types::envelope::{Actor, Envelope, Text};
 use crate::types::error::{Error, Result};
 use crate::types::health::Health;
+use crate::types::metadata::Metadata;
 use crate::types::names::SiloId;
 
 pub use self::broadcast::{Broadcast, Replies};
@@ -377,6 +378,13 @@ impl Message {
         self
     }
 
+    /// Sets the strings that the handler gets beside the payload.
+    #[must_use]
+    pub fn metadata(mut self, metadata: Metadata) -> Self {
+        self.envelope.metadata = metadata;
+        self
+    }
+
     /// Sets the W3C traceparent.
     #[must_use]
     pub fn traceparent(mut self, traceparent: impl Into<Text>) -> Self {
@@ -475,6 +483,12 @@ impl Call {
     /// Sets the correlation id. Default: that of the request being handled, or a new one.
     pub fn correlation_id(mut self, id: impl Into<Text>) -> Self {
         self.message = self.message.correlation_id(id);
+        self
+    }
+
+    /// See [`Message::metadata`].
+    pub fn metadata(mut self, metadata: Metadata) -> Self {
+        self.message = self.message.metadata(metadata);
         self
     }
 

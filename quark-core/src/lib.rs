@@ -99,8 +99,9 @@ pub use transport::{Endings, LoopbackNetwork, Transport, TransportConfig};
 pub use types::argument_checks::{MAX_TIMEOUT, timeout_from_seconds};
 pub use types::endpoint::Endpoint;
 pub use types::envelope::{Actor, Envelope, EnvelopeKind, Text};
-pub use types::error::{Delivered, Error, ErrorKind, Result};
+pub use types::error::{Delivered, Error, ErrorKind, HandlerCode, Result};
 pub use types::health::Health;
+pub use types::metadata::Metadata;
 pub use types::names::SiloId;
 #[doc(hidden)]
 pub use types::shaped;

@@ -61,6 +61,7 @@ const FILES: &[(&str, &str)] = &[
     ("include/quark_actors/time_text.hpp", "include/quark_actors/time_text.hpp"),
     ("include/quark_json.hpp", "include/quark_json.hpp"),
     ("include/quark_otel.hpp", "include/quark_otel.hpp"),
+    ("include/quark_protobuf.hpp", "include/quark_protobuf.hpp"),
     ("quark-ffi/cmake/CMakeLists.txt", "CMakeLists.txt"),
     ("CHANGELOG.md", "share/doc/quark/CHANGELOG.md"),
     ("SECURITY.md", "share/doc/quark/SECURITY.md"),

@@ -53,6 +53,14 @@ impl RequestScope {
         Ok(Self(context.with_trace(traceparent.into(), tracestate.into())))
     }
 
+    /// Returns the context `this`, whose calls carry one more pair of metadata. `None` stands for an empty context.
+    ///
+    /// # Errors
+    /// Those of [`Metadata::with`](crate::Metadata::with).
+    pub fn with_metadata(this: Option<Self>, key: &str, value: &str) -> crate::Result<Self> {
+        this.map(|this| this.0).unwrap_or_default().with_metadata(key, value).map(Self)
+    }
+
     /// Returns it for the function of a job's step. Not a stable interface.
     #[doc(hidden)]
     #[must_use]

@@ -12,6 +12,7 @@ use crate::requests::request::Request;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::{Envelope, Text};
 use crate::types::error::{Delivered, Error, ErrorKind, Reason, Result};
+use crate::types::metadata::Metadata;
 
 /// The inheritable values of the request being handled.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +39,8 @@ struct Lineage {
     is_separate_turn: bool,
     asker: Asker,
     is_after_failure: bool,
+    /// What the program has added for its calls; never that of the request.
+    metadata: Metadata,
 }
 
 tokio::task_local! {
@@ -65,6 +68,7 @@ impl RequestContext {
                 is_separate_turn: false,
                 asker: Asker::default(),
                 is_after_failure: is_after_failure(envelope),
+                metadata: Metadata::default(),
             })
         });
         Self {
@@ -102,6 +106,12 @@ impl RequestContext {
         let lineage = self.lineage.get_or_insert_default();
         (lineage.traceparent, lineage.tracestate) = (traceparent, tracestate);
         self
+    }
+
+    pub(crate) fn with_metadata(mut self, key: &str, value: &str) -> Result<Self> {
+        let lineage = self.lineage.get_or_insert_default();
+        lineage.metadata = std::mem::take(&mut lineage.metadata).with(key, value)?;
+        Ok(self)
     }
 
     pub(crate) fn with_asker(mut self, asker: Asker) -> Self {
@@ -197,6 +207,9 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
             if envelope.traceparent.is_empty() {
                 envelope.traceparent.clone_from(&lineage.traceparent);
                 envelope.tracestate.clone_from(&lineage.tracestate);
+            }
+            if !lineage.metadata.is_empty() && envelope.metadata.is_empty() {
+                envelope.metadata.clone_from(&lineage.metadata);
             }
             if !envelope.one_way {
                 let has_returned = lineage.method_run.as_ref().is_some_and(|run| run.has_ended());

@@ -20,6 +20,7 @@ use crate::requests::stand_in::StandIn;
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::envelope::{Envelope, Text};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
+use crate::types::metadata::Metadata;
 use crate::types::names::SiloId;
 use crate::types::parts_messages::WANTS_PARTS;
 use crate::types::shaped;
@@ -218,6 +219,12 @@ impl Request {
     #[must_use]
     pub fn payload(&self) -> &Bytes {
         &self.0.envelope.payload
+    }
+
+    /// Returns the strings that the caller has sent beside the payload.
+    #[must_use]
+    pub fn metadata(&self) -> &Metadata {
+        &self.0.envelope.metadata
     }
 
     /// Returns the correlation id, to be passed on with calls made by the handler.

@@ -161,7 +161,7 @@ impl Responder {
     /// `PAYLOAD_TOO_LARGE`, which the caller gets too.
     pub(crate) fn respond_as_handler(self, result: Result<Bytes>) -> Result<()> {
         self.respond(result.map_err(|error| match error.kind() {
-            ErrorKind::HandlerFailed => error,
+            ErrorKind::HandlerFailed => error.without_received_code(),
             // The error of a call made by the handler. Its delivery state concerns that call, not this request.
             _ => Error::new(ErrorKind::HandlerFailed, error.to_string()),
         }))

@@ -230,7 +230,8 @@ impl LinkReader<'_> {
         // A plain peer does not set `kind`, but another silo needs it if the request is forwarded.
         envelope.kind = EnvelopeKind::Request;
         let limit = self.engine.config().max_payload;
-        let mut refusal = self.link.origins().check(&envelope).err();
+        let mut refusal =
+            self.link.origins().check(&envelope).and_then(|()| envelope.metadata.check_size()).err();
         if envelope.parts_bytes > 0 || envelope.payload.len() > limit {
             match take_payload(self.link, &mut self.request_parts, &envelope, &envelope.payload, limit)? {
                 Ok(payload) => envelope.payload = payload,

@@ -8,7 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use compact_str::CompactString;
 
-use crate::types::error::{Delivered, Error, ErrorKind, Result, truncated};
+use crate::types::error::{Delivered, Error, ErrorKind, HandlerCode, Result, truncated};
+use crate::types::metadata::Metadata;
 use crate::types::names::SiloId;
 use crate::types::shaped;
 
@@ -101,6 +102,10 @@ pub struct Envelope {
     pub encoding: Text,
     /// True for the call of a job's step, which the job may repeat for days.
     pub of_step: bool,
+    /// Errors only: the number of the [`HandlerCode`]; 0 if the handler has given none.
+    pub handler_code: i32,
+    /// Requests only: strings that the caller sends beside the payload.
+    pub metadata: Metadata,
     /// True for an error response that returns the request, which its caller may send again.
     pub(crate) returned: bool,
     /// True for an error response with which an actor declines the request on purpose.
@@ -234,6 +239,8 @@ impl Envelope {
         self.chain.clear();
         self.encoding.clear();
         self.of_step = false;
+        self.handler_code = 0;
+        self.metadata.0.clear();
         self.returned = false;
         self.refused = false;
         self.target = None;
@@ -263,6 +270,7 @@ impl Envelope {
                 self.delivered = Some(error.delivered());
                 self.retryable = error.is_retryable();
                 self.refused = error.is_explicit_refusal();
+                self.handler_code = HandlerCode::number_of(error.handler_code());
                 self.view_version = error.view_version().unwrap_or(0);
             }
         }
@@ -291,6 +299,7 @@ impl Envelope {
             Error::new(kind, std::mem::take(&mut self.error_message)).with_view_version(self.view_version);
         let error =
             error.with_data(std::mem::take(&mut self.response_payload)).with_explicit_refusal(self.refused);
+        let error = error.with_received_code(self.handler_code);
         match self.delivered {
             Some(delivered) => Err(error.with_delivered(delivered).with_retryable(self.retryable)),
             None => Err(error),
@@ -367,6 +376,8 @@ mod tests {
             returned: true,
             refused: true,
             of_step: true,
+            handler_code: 5,
+            metadata: Metadata::default().with("k", "v").unwrap(),
             target: Some(Box::new("a".parse().unwrap())),
             view_version: 4,
             anywhere: true,
@@ -403,7 +414,7 @@ mod tests {
     fn an_error_survives_the_round_trip() {
         for kind in ErrorKind::ALL {
             let error = Error::new(*kind, "no").with_delivered(Delivered::Yes).with_retryable(true);
-            let error = error.with_view_version(7).with_data("more");
+            let error = error.with_view_version(7).with_data("more").with_received_code(5);
             let response = Envelope::request("T", "1", "", "").into_response(Err(error.clone()));
             assert_eq!(response.into_result().unwrap_err(), error);
         }

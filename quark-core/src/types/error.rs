@@ -2,6 +2,7 @@
 //!
 //! The wire and both bindings use these numbers; tests compare the lists in C and Python with [`ErrorKind::ALL`].
 
+mod handler_code;
 mod reason;
 mod truncation;
 
@@ -10,6 +11,7 @@ use std::num::NonZero;
 
 use bytes::Bytes;
 
+pub use self::handler_code::HandlerCode;
 pub use self::reason::Reason;
 pub use self::truncation::{cut, one_line};
 pub(crate) use self::truncation::{shortened, truncated};
@@ -177,6 +179,9 @@ struct ErrorInner {
     is_explicit_refusal: bool,
     retry_advice: Option<RetryAdvice>,
     reason: Option<Reason>,
+    handler_code: Option<HandlerCode>,
+    /// False if the code has come with the error of a call.
+    is_own_code: bool,
 }
 
 /// What the error of a message, a job or a reminder says about its next attempt. It does not leave its silo.
@@ -195,7 +200,8 @@ impl PartialEq for ErrorInner {
     fn eq(&self, other: &Self) -> bool {
         (self.kind, self.delivered, self.retryable, self.view_version)
             == (other.kind, other.delivered, other.retryable, other.view_version)
-            && (&self.message, &self.data) == (&other.message, &other.data)
+            && (&self.message, &self.data, self.handler_code)
+                == (&other.message, &other.data, other.handler_code)
     }
 }
 
@@ -215,6 +221,8 @@ impl Error {
             is_explicit_refusal: false,
             retry_advice: None,
             reason: None,
+            handler_code: None,
+            is_own_code: false,
         }))
     }
 
@@ -223,6 +231,34 @@ impl Error {
     #[cold]
     pub fn invalid(argument: &str, value: impl fmt::Debug, problem: &str) -> Self {
         Self::new(ErrorKind::InvalidArgument, format!("{argument}={}: {problem}", shortened(&value)))
+    }
+
+    /// Creates the error with which a handler fails its request on purpose. The caller gets `HANDLER_FAILED`, with the
+    /// message and this [`handler_code`](Self::handler_code).
+    #[must_use]
+    pub fn of_handler(code: HandlerCode, message: impl Into<String>) -> Self {
+        let mut error = Self::new(ErrorKind::HandlerFailed, message).with_received_code(code as i32);
+        (error.0.is_own_code, error.0.is_refusal) = (true, !code.is_fault_of_service());
+        error
+    }
+
+    /// Returns the code that the handler has given to its failure, if any.
+    #[must_use]
+    pub fn handler_code(&self) -> Option<HandlerCode> {
+        self.0.handler_code
+    }
+
+    /// Sets the handler's code of an error that comes from the wire or from a store. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_received_code(mut self, number: i32) -> Self {
+        self.0.handler_code = HandlerCode::from_number(number);
+        self
+    }
+
+    /// Drops the code of another handler, which concerns a call of this one and would mislead its caller.
+    pub(crate) fn without_received_code(self) -> Self {
+        if self.0.is_own_code { self } else { self.with_received_code(0) }
     }
 
     /// Sets whether the handler got the request. This does not change [`is_retryable`](Self::is_retryable).
@@ -321,7 +357,7 @@ impl Error {
     #[must_use]
     pub fn uncaught(self) -> Self {
         if self.kind() == ErrorKind::HandlerFailed {
-            return self;
+            return self.without_received_code();
         }
         let (code, message, delivered) = (self.kind().number(), self.message(), self.delivered().as_str());
         let mut data =

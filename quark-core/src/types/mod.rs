@@ -8,6 +8,7 @@ pub(crate) mod endpoint;
 pub(crate) mod envelope;
 pub(crate) mod error;
 pub(crate) mod health;
+pub(crate) mod metadata;
 pub(crate) mod names;
 pub(crate) mod parts_messages;
 pub(crate) mod secrets;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::types::error::{Delivered, Error, ErrorKind, Result};
+use crate::types::error::{Delivered, Error, ErrorKind, HandlerCode, Result};
 
 /// Added to the encoding of a call whose caller reads parts. Plain gRPC peers ignore it and answer in one piece.
 pub(crate) const WANTS_PARTS: &str = ";parts";
@@ -66,6 +66,8 @@ pub(crate) struct StreamEnd {
     pub error: i32,
     #[prost(string, tag = "3")]
     pub message: String,
+    #[prost(int32, tag = "4")]
+    pub handler_code: i32,
 }
 
 impl From<Result<Bytes>> for StreamEnd {
@@ -76,13 +78,14 @@ impl From<Result<Bytes>> for StreamEnd {
                 payload: error.data().clone(),
                 error: error.kind().number(),
                 message: error.message().to_owned(),
+                handler_code: HandlerCode::number_of(error.handler_code()),
             },
         }
     }
 }
 
 impl StreamEnd {
-    /// Returns the reply, or the error annotated with the number of received parts.
+    /// Returns the reply, or the error. Unless the handler has given a code, the message gains the number of received parts.
     pub(crate) fn into_result(self, count: u64) -> Result<Bytes> {
         match self.error {
             0 => Ok(self.payload),
@@ -90,10 +93,12 @@ impl StreamEnd {
                 let kind = ErrorKind::from_number(number).unwrap_or(ErrorKind::Protocol);
                 let message = match count {
                     0 => self.message,
+                    _ if self.handler_code != 0 => self.message,
                     1 => format!("{} (after 1 part)", self.message),
                     _ => format!("{} (after {count} parts)", self.message),
                 };
-                let error = Error::new(kind, message).with_data(self.payload);
+                let error =
+                    Error::new(kind, message).with_data(self.payload).with_received_code(self.handler_code);
                 // A part proves that the handler has run, whatever ended the stream.
                 Err(if count == 0 {
                     error

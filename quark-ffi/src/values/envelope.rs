@@ -53,6 +53,8 @@ pub const QUARK_ENVELOPE_TRACEPARENT: i32 = 19;
 pub const QUARK_ENVELOPE_VIEW_VERSION: i32 = 20;
 /// Text: the W3C tracestate, which belongs to the traceparent.
 pub const QUARK_ENVELOPE_TRACESTATE: i32 = 26;
+/// Number: the handler's own code of an error, a `QUARK_CODE_...` constant.
+pub const QUARK_ENVELOPE_HANDLER_CODE: i32 = 50;
 
 /// A message. Fields are identified by their numbers on the wire (`QUARK_ENVELOPE_...`); an empty string or 0
 /// means absent. Not thread-safe. Free it with `quark_envelope_free`.
@@ -128,6 +130,7 @@ impl quark_envelope_t {
             QUARK_ENVELOPE_DELIVERED => envelope.delivered.map_or(0, |delivered| delivered as i64),
             QUARK_ENVELOPE_HOP_COUNT => envelope.hop_count.into(),
             QUARK_ENVELOPE_VIEW_VERSION => wide(envelope.view_version),
+            QUARK_ENVELOPE_HANDLER_CODE => envelope.handler_code.into(),
             _ => return None,
         })
     }
@@ -158,6 +161,7 @@ impl quark_envelope_t {
             }
             QUARK_ENVELOPE_HOP_COUNT => envelope.hop_count = narrow()?,
             QUARK_ENVELOPE_VIEW_VERSION => envelope.view_version = wide()?,
+            QUARK_ENVELOPE_HANDLER_CODE => envelope.handler_code = small()?,
             _ => return Err(Error::invalid("field", field, "is no number of an envelope")),
         }
         Ok(())

@@ -51,6 +51,30 @@ pub unsafe extern "C" fn quark_context_with_trace(
     }
 }
 
+/// Copies a context, and adds a pair to the metadata of the calls that are made in the copy. `context` may be NULL. A key
+/// consists of `a-z 0-9 . _ -`, and a value has no control characters. The handler's own calls do not inherit metadata.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_PAYLOAD_TOO_LARGE` above 8 KiB in all.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_context_with_metadata(
+    context: *const quark_context_t,
+    key: *const c_char,
+    value: *const c_char,
+    copy: *mut *mut quark_context_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live context, NULL or strings, and NULL or writable pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let base = context.as_ref().map(|context| context.0.clone());
+            let (key, value) = (pointer::text(key, "key")?, pointer::text(value, "value")?);
+            let copy = Out::new(copy, "copy")?;
+            copy.give(quark_context_t(RequestScope::with_metadata(base, key, value)?));
+            Ok(())
+        })
+    }
+}
+
 /// Runs `work` at once, on this thread. Its calls inherit the context, as if the original callback made them.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_context_run(

@@ -1,20 +1,21 @@
 //! Received requests: their fields, and the functions that answer them.
 
 use std::any::Any;
-use std::ffi::c_char;
+use std::ffi::{CString, c_char};
 use std::ptr;
 use std::sync::{Arc, OnceLock};
 
 use once_cell::race::OnceBox;
-use quark_core::{Request, Result};
+use quark_core::{Error, HandlerCode, Request, Result, host};
 
 use crate::base::byte_buffers::quark_bytes_view_t;
 use crate::base::status::quark_status_t;
-use crate::base::strings::LazyCString;
+use crate::base::strings::{LazyCString, c_string};
 use crate::base::{boundary, pointer};
+use crate::values::handler_codes::quark_handler_code_t;
 
 /// A received request. Its owner must consume it exactly once, with `quark_request_reply`,
-/// `quark_request_fail` or `quark_request_free`, and must not use it afterwards. It may be passed to another
+/// `quark_request_fail`, `quark_request_fail_with` or `quark_request_free`, and must not use it afterwards. It may be passed to another
 /// thread, but only one thread may use it at a time. Everything obtained from it is valid until it is
 /// consumed.
 pub struct quark_request_t {
@@ -34,6 +35,8 @@ struct RequestStrings {
     traceparent: LazyCString,
     tracestate: LazyCString,
     silo: OnceLock<Option<Arc<dyn Any + Send + Sync>>>,
+    /// The values, in the order of their pairs.
+    metadata: OnceLock<Vec<CString>>,
 }
 
 impl quark_request_t {
@@ -133,6 +136,25 @@ pub unsafe extern "C" fn quark_request_tracestate(request: *const quark_request_
     unsafe { text(request, |request| request.strings().tracestate.get_or_init(request.request.tracestate())) }
 }
 
+/// Returns the first value of a key in the request's metadata; NULL if there is none. Callers add metadata with
+/// `quark_context_with_metadata`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_request_metadata(
+    request: *const quark_request_t,
+    key: *const c_char,
+) -> *const c_char {
+    // SAFETY: quark.h requires NULL or a live request, and NULL or a string.
+    unsafe {
+        text(request, |request| {
+            let pairs = || request.request.metadata().pairs();
+            let Ok(key) = pointer::text(key, "key") else { return ptr::null() };
+            let Some(place) = pairs().position(|(other, _)| other == key) else { return ptr::null() };
+            let values = || pairs().map(|(_, value)| c_string(value)).collect();
+            request.strings().metadata.get_or_init(values)[place].as_ptr()
+        })
+    }
+}
+
 /// Returns the arguments. The view is valid until the request is consumed, and may be passed to
 /// `quark_request_reply`.
 #[unsafe(no_mangle)]
@@ -228,6 +250,27 @@ pub unsafe extern "C" fn quark_request_fail(
     })
 }
 
+/// The same as `quark_request_fail`, with a code that the caller reads with `quark_error_handler_code`.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` if `handler_code` is no `QUARK_CODE_...` constant, or if `message` is NULL or not UTF-8;
+/// the caller gets `QUARK_HANDLER_FAILED` even then.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_request_fail_with(
+    request: *mut quark_request_t,
+    handler_code: quark_handler_code_t,
+    message: *const c_char,
+) -> quark_status_t {
+    boundary::status(|| {
+        // SAFETY: quark.h requires NULL or a live request that is not used again, and NULL or a string.
+        let (mut request, message) = unsafe { (consume(request)?, pointer::text(message, "message")) };
+        let error =
+            HandlerCode::try_from(handler_code).and_then(|code| Ok(Error::of_handler(code, message?)));
+        let error = error.inspect_err(|error| drop(request.request.fail(error.message())))?;
+        host::refuse_in_place(&mut request.request, error);
+        Ok(())
+    })
+}
+
 /// Frees a request without an answer: the caller gets `QUARK_HANDLER_FAILED`. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_request_free(request: *mut quark_request_t) {
@@ -240,7 +283,7 @@ pub unsafe extern "C" fn quark_request_free(request: *mut quark_request_t) {
 unsafe fn consume(request: *mut quark_request_t) -> Result<Box<quark_request_t>> {
     // SAFETY: required of the caller.
     let request = unsafe { pointer::take(request) }.ok_or_else(|| pointer::null_error("request"))?;
-    if let Err(forked) = quark_core::host::check_fork() {
+    if let Err(forked) = host::check_fork() {
         // An answer would be sent through the parent's connection.
         std::mem::forget(request);
         return Err(forked);

@@ -56,6 +56,7 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_pages_begin", "position"),
     ("quark_error_log_begins", "position"),
     ("quark_context_with_trace", "context"),
+    ("quark_context_with_metadata", "context"),
 ];
 
 /// Types of objects that can be stopped.
@@ -287,7 +288,13 @@ fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
                 refused,
             ));
         }
-        "int32_t" | "uint32_t" | "uint64_t" | "int64_t" | "size_t" | "quark_status_t" => {
+        "int32_t"
+        | "uint32_t"
+        | "uint64_t"
+        | "int64_t"
+        | "size_t"
+        | "quark_status_t"
+        | "quark_handler_code_t" => {
             // The arrays have one element. A count of 0 is valid, and with INT32_MAX the function would read beyond
             // the end.
             let of_array = parameter.name == "count";
@@ -313,7 +320,7 @@ fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
 /// The expected result for extreme numbers.
 fn number(function: &Function, parameter: &Parameter, value: &str) -> &'static str {
     match (function.name.as_str(), parameter.name.as_str()) {
-        (_, "field" | "max_level" | "count" | "threads" | "max_jobs" | "kind") => "REFUSED",
+        (_, "field" | "max_level" | "count" | "threads" | "max_jobs" | "kind" | "handler_code") => "REFUSED",
         (_, "on_failure") if value != "0" => "REFUSED",
         (_, "every_us" | "width") if value == "0" => "REFUSED",
         ("quark_config_set_virtual_nodes", _) => "ANY",
@@ -330,6 +337,7 @@ fn wants_new(function: &Function) -> bool {
         "_stop",
         "_reply",
         "_fail",
+        "_fail_with",
         "_cancel",
         "_refuse",
         "_refuse_explicitly",
@@ -526,6 +534,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "bytes" => "QUARK_ENVELOPE_PAYLOAD",
             _ => return None,
         },
+        ("quark_handler_code_t", _) => "QUARK_CODE_NOT_FOUND",
         ("int32_t", "max_level") => "QUARK_LOG_INFO",
         ("quark_status_t", "status") => "QUARK_TIMEOUT",
         ("size_t", "index") | ("uint64_t", "start" | "before") => "0",
@@ -637,6 +646,7 @@ fn call(
             let consumes = [
                 "_reply",
                 "_fail",
+                "_fail_with",
                 "_refuse",
                 "_refuse_explicitly",
                 "_reject",

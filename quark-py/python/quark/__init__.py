@@ -54,6 +54,7 @@ __all__ = [
     "Entries",
     "Envelope",
     "Explanation",
+    "HandlerCode",
     "HandlerFailedError",
     "HashRanges",
     "HashRing",

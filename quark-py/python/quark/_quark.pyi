@@ -7,7 +7,7 @@ from typing_extensions import disjoint_base
 
 from ._actors.base import _EitherSilo
 from ._runtime.errors import QuarkError
-from ._runtime.types import Call, Payload, Reminder, Seconds, SiloInfo, Strings
+from ._runtime.types import Call, Metadata, Payload, Reminder, Seconds, SiloInfo, Strings
 
 __all__ = [
     "__version__",
@@ -182,6 +182,11 @@ class Request:
     def silo(self) -> _EitherSilo:
         """The silo that has received the request. Read it in the handler, or in a context that was copied from it."""
     @property
+    def metadata(self) -> Dict[str, str]:
+        """The strings that the caller has sent beside the payload, with the first value of each key. Calls do not inherit them."""
+    def metadata_pairs(self) -> List[Tuple[str, str]]:
+        """Returns the metadata in order, with the pairs that repeat a key."""
+    @property
     def message_id(self) -> str:
         """The message id."""
     @property
@@ -245,7 +250,7 @@ class Request:
     def _after_answer(self, thread: HelperThread, listener: Callable[[Optional[BaseException]], object]) -> None: ...
     def _waited_ns(self) -> int: ...
     def _reply(self, payload: Any, bridge: Optional[Bridge] = None) -> None: ...
-    def _fail(self, message: str) -> None: ...
+    def _fail(self, message: str, code: Optional[int] = None, data: Optional[bytes] = None) -> None: ...
 
 @final
 class Scope:
@@ -347,6 +352,8 @@ class Envelope:
         anywhere: bool = ...,
         retryable: bool = ...,
         tracestate: str = ...,
+        handler_code: int = ...,
+        metadata: Metadata = ...,
     ) -> Envelope: ...
     message_id: str
     actor_id: str
@@ -370,6 +377,8 @@ class Envelope:
     anywhere: bool
     retryable: bool
     tracestate: str
+    handler_code: int
+    metadata: List[Tuple[str, str]]
     @staticmethod
     def decode(data: Payload) -> Envelope:
         """Decodes an envelope from protobuf. Raises ``ProtocolError`` if the bytes are invalid."""
@@ -464,6 +473,7 @@ class Caller:
         current: _Current,
         idempotency_key: Optional[str] = None,
         retry: Optional[bool] = None,
+        metadata: Optional[Metadata] = None,
     ) -> Any: ...
     def follow(
         self, actor_type: str, actor_id: str, log: str, start: Optional[int], last: int, timeout: Optional[Seconds]
@@ -478,10 +488,10 @@ class Caller:
         self, bridge: Optional[Bridge], calls: Iterable[Call], timeout: Optional[Seconds], current: _Current
     ) -> Any: ...
     def call_parts(
-        self, message: _Message, timeout: Optional[Seconds], current: _Current, or_whole: bool = False
+        self, message: _Message, timeout: Optional[Seconds], current: _Current, or_whole: bool = False, metadata: Optional[Metadata] = None
     ) -> Parts: ...
     def notify(
-        self, bridge: Optional[Bridge], message: _Message, timeout: Optional[Seconds], current: _Current
+        self, bridge: Optional[Bridge], message: _Message, timeout: Optional[Seconds], current: _Current, metadata: Optional[Metadata] = None
     ) -> Any: ...
     def send(
         self, bridge: Optional[Bridge], envelope: Envelope, timeout: Optional[Seconds], current: _Current
@@ -511,7 +521,8 @@ class Caller:
 
 @final
 class Parts:
-    def next(self, bridge: Optional[Bridge]) -> Any: ...
+    def next(self, bridge: Optional[Bridge], timeout: Optional[float] = None) -> Any: ...
+    def interrupt(self) -> None: ...
     def reply(self) -> Optional[bytes]: ...
 
 @final

@@ -13,7 +13,7 @@ from ._runtime import logging, process, requests, signals
 from ._runtime.errors import NotRunningError, QuarkError
 from ._runtime.parts import BlockingParts
 from ._runtime.requests import current
-from ._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from ._runtime.types import Call, events_between, MembershipEvent, Metadata, OwnershipChange, Payload, Seconds, SiloInfo
 from ._silo.base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
 from ._workflows.step_levels import admit_request
 
@@ -70,6 +70,7 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[False] = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -88,6 +89,7 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[True],
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -105,6 +107,7 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: bool = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -112,7 +115,7 @@ class _BlockingMethods(Base):
         """Calls an actor, wherever it lives, and returns the reply; see :meth:`quark.Silo.call`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         admit_request()
-        reply: Union[bytes, memoryview] = self._native.call(None, message, timeout, view, current.get(), idempotency_key, retry)
+        reply: Union[bytes, memoryview] = self._native.call(None, message, timeout, view, current.get(), idempotency_key, retry, metadata)
         return reply
 
     def call_stream(
@@ -127,10 +130,11 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> "BlockingParts[bytes]":
         """Calls an actor that answers in parts: ``for part in silo.call_stream(…)``; see :meth:`quark.Silo.call_stream`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        return BlockingParts(lambda: self._call_parts(message, timeout), bytes)
+        return BlockingParts(lambda: self._call_parts(message, timeout, metadata), bytes)
 
     @overload
     def call_many(
@@ -171,10 +175,11 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> None:
         """Sends a one-way request; see :meth:`quark.Silo.notify`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        self._native.notify(None, message, timeout, current.get())
+        self._native.notify(None, message, timeout, current.get(), metadata)
 
     def send(self, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends an envelope to the owner of its actor and returns the response envelope."""

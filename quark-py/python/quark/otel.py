@@ -68,6 +68,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
             _replace(methods, name, _traced_call(tracer, getattr(methods, name)))
         _replace(methods, "stop", _stop_with_spans(methods.stop))
     _replace(Base, "_call_parts", _traced_parts(tracer, Base._call_parts))
+    _replace(asyncio_api, "begin_call", _traced_begin(tracer, asyncio_api.begin_call))
     helper = HelperThread()
     wrap, runner = handlers.wrap, lifecycle.Runner
     begin, end, fail, reject = runner.begin, runner.end, runner.fail, runner.reject
@@ -168,17 +169,36 @@ def _traced_call(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., 
     return call if inspect.iscoroutinefunction(original) else call_blocking
 
 
-def _traced_parts(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., Any]:
-    def call_parts(self: Any, message: Any, timeout: Any) -> Any:
-        actor_type, actor_id, method, payload, correlation_id, traceparent, _, encoding = message
-        if traceparent is not None:  # The program has its own span.
-            return original(self, message, timeout)
-        span = tracer.start_span(f"{actor_type}/{method}", kind=SpanKind.CLIENT, attributes=_attributes(actor_type, method))
-        headers: Dict[str, str] = {}
-        _PROPAGATOR.inject(headers, trace.set_span_in_context(span))
-        traced = (actor_type, actor_id, method, payload, correlation_id, headers.get("traceparent"), headers.get("tracestate"), encoding)
+def _client_span(tracer: Tracer, message: Any) -> Tuple[Span, Any]:
+    """Starts the span of a call, and returns it with the message that names it."""
+    actor_type, actor_id, method, payload, correlation_id, _, _, encoding = message
+    span = tracer.start_span(f"{actor_type}/{method}", kind=SpanKind.CLIENT, attributes=_attributes(actor_type, method))
+    headers: Dict[str, str] = {}
+    _PROPAGATOR.inject(headers, trace.set_span_in_context(span))
+    return span, (actor_type, actor_id, method, payload, correlation_id, headers.get("traceparent"), headers.get("tracestate"), encoding)
+
+
+def _traced_begin(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., Any]:
+    def begin_call(silo: Any, message: Any, *others: Any) -> Any:
+        span, traced = _client_span(tracer, message)
         try:
-            return _TracedParts(original(self, traced, timeout), span)
+            future, handle = original(silo, traced, *others)
+        except BaseException as error:
+            _end(span, error)
+            raise
+        future.add_done_callback(lambda ended: _end(span, None if ended.cancelled() else ended.exception()))
+        return future, handle
+
+    return begin_call
+
+
+def _traced_parts(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., Any]:
+    def call_parts(self: Any, message: Any, *others: Any) -> Any:
+        if message[5] is not None:  # A traceparent: the program has its own span.
+            return original(self, message, *others)
+        span, traced = _client_span(tracer, message)
+        try:
+            return _TracedParts(original(self, traced, *others), span)
         except BaseException as error:
             _end(span, error)
             raise
@@ -193,9 +213,12 @@ class _TracedParts:
         self._parts = parts
         self._span: Optional[Span] = span
 
-    def next(self, bridge: Any) -> Any:
+    def interrupt(self) -> None:
+        self._parts.interrupt()
+
+    def next(self, bridge: Any, timeout: Optional[float] = None) -> Any:
         try:
-            ready = self._parts.next(bridge)
+            ready = self._parts.next(bridge, timeout)
         except BaseException as error:
             self._end(error)
             raise
@@ -355,6 +378,7 @@ def _traced_handler(tracer: Tracer, handler: Callable[[Request], Any]) -> Callab
         with server_span(request):
             return await handler(request)
 
+    @functools.wraps(handler, assigned=())
     def handle_on_thread(request: Request) -> Any:
         with server_span(request):
             return handler(request)

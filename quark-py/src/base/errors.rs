@@ -26,6 +26,10 @@ pub(crate) fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'
     let arguments =
         (error.kind().number(), error.message(), delivered, retryable, error.view_version(), data);
     let exception = call_python(make.bind(py), arguments)?;
+    if let Some(code) = error.handler_code() {
+        let receive = py.import("quark._runtime.errors")?.getattr("receive_handler_code")?;
+        call_python(&receive, (&exception, code as i32, PyBytes::new(py, error.data())))?;
+    }
     if error.is_explicit_refusal() {
         exception.getattr("__dict__")?.set_item("_quark_is_refusal", true)?;
     }

@@ -5,11 +5,11 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyMemoryView};
+use pyo3::types::{PyBytes, PyDict, PyMemoryView};
 use quark_actors::host::{Cancellation, DueCall, Host, HostAssignment};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_core::host::{self, RequestScope};
-use quark_core::{Error, Request as CoreRequest, Text};
+use quark_core::{Error, HandlerCode, Request as CoreRequest, Text};
 
 use crate::base::args;
 use crate::base::buffer;
@@ -221,6 +221,25 @@ impl Request {
         self.with(|request| request.envelope().encoding.to_string())
     }
 
+    /// The strings that the caller has sent beside the payload, with the first value of each key. Calls do not inherit them.
+    #[getter]
+    fn metadata<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        let metadata = PyDict::new(py);
+        for (key, value) in self.metadata_pairs() {
+            if !metadata.contains(&key)? {
+                metadata.set_item(key, value)?;
+            }
+        }
+        Ok(metadata)
+    }
+
+    /// Returns the metadata in order, with the pairs that repeat a key.
+    fn metadata_pairs(&self) -> Vec<(String, String)> {
+        self.with(|request| {
+            request.metadata().pairs().map(|(key, value)| (key.into(), value.into())).collect()
+        })
+    }
+
     /// The message id.
     #[getter]
     fn message_id(&self) -> String {
@@ -371,9 +390,15 @@ impl Request {
         replied.or_raise(py).and(ran)
     }
 
-    /// Fails the request with a message.
-    fn _fail(&self, py: Python<'_>, message: String) -> PyResult<()> {
-        self.0.lock().expect("no panic while a request is locked").fail(message).or_raise(py)
+    /// Fails the request with a message. A code of the handler's own may have data for the caller's program.
+    #[pyo3(signature = (message, code = None, data = None))]
+    fn _fail(&self, py: Python<'_>, message: String, code: Option<i32>, data: Option<&[u8]>) -> PyResult<()> {
+        let Some(code) = code else {
+            return self.0.lock().expect("no panic while a request is locked").fail(message).or_raise(py);
+        };
+        let error = Error::of_handler(HandlerCode::try_from(code).or_raise(py)?, message);
+        self.refuse(error.with_data(Bytes::copy_from_slice(data.unwrap_or_default())));
+        Ok(())
     }
 
     fn __repr__(&self) -> String {

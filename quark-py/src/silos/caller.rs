@@ -116,7 +116,7 @@ impl Caller {
 #[pymethods]
 impl Caller {
     /// Calls an actor. Returns the reply as a memoryview if `view` is set.
-    #[pyo3(signature = (bridge, message, timeout, view, current, idempotency_key = None, retry = None))]
+    #[pyo3(signature = (bridge, message, timeout, view, current, idempotency_key = None, retry = None, metadata = None))]
     #[expect(clippy::too_many_arguments, reason = "a tuple of options would slow each call down")]
     fn call<'py>(
         &self,
@@ -128,12 +128,14 @@ impl Caller {
         current: Option<CallOrigin<'py>>,
         idempotency_key: Option<&Bound<'py, PyAny>>,
         retry: Option<&Bound<'py, PyAny>>,
+        metadata: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let key = idempotency_key.map(|key| args::text("idempotency_key", key)).transpose()?;
         let has_key = retry.map_or(Ok(false), |retry| args::flag("retry", retry))? || key.is_some();
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let envelope = call_envelopes::envelope(message, context.as_ref())?;
+        let mut envelope = call_envelopes::envelope(message, context.as_ref())?;
+        call_envelopes::set_metadata(&mut envelope, metadata)?;
         let timeout = args::timeout("timeout", timeout)?;
         let outcome = if view { ReturnValue::View } else { ReturnValue::Bytes };
         let blocking_calls = self.blocking_calls(bridge, [&envelope]);
@@ -193,7 +195,7 @@ impl Caller {
     }
 
     /// Calls an actor, and returns the parts of the answer. With `or_whole`, a single reply is accepted too.
-    #[pyo3(signature = (message, timeout, current, or_whole = false))]
+    #[pyo3(signature = (message, timeout, current, or_whole = false, metadata = None))]
     fn call_parts<'py>(
         &self,
         py: Python<'py>,
@@ -201,10 +203,12 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
         or_whole: bool,
+        metadata: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Parts> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let envelope = call_envelopes::envelope(message, context.as_ref())?;
+        let mut envelope = call_envelopes::envelope(message, context.as_ref())?;
+        call_envelopes::set_metadata(&mut envelope, metadata)?;
         let timeout = args::timeout("timeout", timeout)?;
         let stream = caller.call_in_parts(envelope, timeout);
         let stream = if or_whole { stream.or_whole() } else { stream };
@@ -265,6 +269,7 @@ impl Caller {
 
     /// Sends a one-way request. Returns None if it was queued immediately. Waits if there is no link or the
     /// queue is full.
+    #[pyo3(signature = (bridge, message, timeout, current, metadata = None))]
     fn notify<'py>(
         &self,
         py: Python<'py>,
@@ -272,10 +277,12 @@ impl Caller {
         message: CallArguments<'py>,
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
+        metadata: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let envelope = call_envelopes::envelope(message, context.as_ref())?;
+        let mut envelope = call_envelopes::envelope(message, context.as_ref())?;
+        call_envelopes::set_metadata(&mut envelope, metadata)?;
         let timeout = args::timeout("timeout", timeout)?;
         let posted = async move { caller.post(envelope, timeout).await.map(|()| ReturnValue::Nothing) };
         match host::poll_once(inherited_context::run_in(context, || host::inheriting(posted))).or_raise(py)? {

@@ -2,11 +2,13 @@
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyTuple};
-use quark_core::Envelope;
+use pyo3::types::{PyBytes, PyMapping, PyString, PyTuple};
 use quark_core::host::{self, RequestScope};
+use quark_core::{Envelope, Metadata};
 
 use crate::base::args;
+use crate::base::errors::OrRaise as _;
+use crate::base::interpreter_state::call_python;
 
 /// Actor type, actor id, method, payload; and correlation id, traceparent, tracestate and encoding, if specified by
 /// the call.
@@ -39,6 +41,25 @@ pub(crate) fn envelope(message: CallArguments<'_>, context: Option<&RequestScope
     }
     ensure_trace(&mut envelope, context);
     Ok(envelope)
+}
+
+/// Gives an envelope its metadata, if the call has any: a mapping of strings, or their pairs.
+pub(crate) fn set_metadata(envelope: &mut Envelope, given: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
+    let Some(given) = given else { return Ok(()) };
+    let wrong = || args::wrong_type_of_secret("metadata", given, "a mapping of str to str, or pairs of str");
+    let is_mapping = given.is_instance_of::<PyMapping>();
+    let pairs = if is_mapping { call_python(&given.getattr("items")?, ())? } else { given.clone() };
+    let mut metadata = Metadata::default();
+    for pair in args::items("metadata", &pairs, "").map_err(|_| wrong())? {
+        let (key, value): (Bound<'_, PyAny>, Bound<'_, PyAny>) = pair?.extract().map_err(|_| wrong())?;
+        let key = args::borrowed_text("metadata", &key)?;
+        if !value.is_instance_of::<PyString>() {
+            return Err(args::wrong_type_of_secret(&format!("metadata[{key:?}]"), &value, "str"));
+        }
+        metadata = metadata.with(key, args::borrowed_text("metadata", &value)?).or_raise(given.py())?;
+    }
+    envelope.metadata = metadata;
+    Ok(())
 }
 
 /// Creates the envelopes of several calls, which are tuples of actor type, actor id, method and optionally

@@ -9,6 +9,7 @@ use quark_core::{Delivered, Envelope as CoreEnvelope, EnvelopeKind, Error};
 
 use crate::base::args;
 use crate::base::errors::{OrRaise as _, raise};
+use crate::values::call_envelopes::set_metadata;
 
 /// A message with all its fields. An empty string or 0 means that a field is absent.
 #[pyclass(frozen, eq, module = "quark")]
@@ -43,7 +44,7 @@ macro_rules! fields {
     (text: $($text:ident)+; bytes: $($bytes:ident)+; number: $($number:ident)+; flag: $($flag:ident)+;) => {
         const FIELDS: &[&str] = &[
             $(stringify!($text),)+ $(stringify!($bytes),)+ $(stringify!($number),)+ $(stringify!($flag),)+
-            "kind", "delivered",
+            "kind", "delivered", "metadata",
         ];
 
         fn get(envelope: &CoreEnvelope, py: Python<'_>, name: &str) -> PyResult<Option<Py<PyAny>>> {
@@ -54,6 +55,7 @@ macro_rules! fields {
                 $(stringify!($flag) => envelope.$flag.into_pyobject(py)?.to_owned().into_any().unbind(),)+
                 "kind" => (envelope.kind as i32).into_pyobject(py)?.into_any().unbind(),
                 "delivered" => envelope.delivered.map(Delivered::as_str).into_pyobject(py)?.unbind(),
+                "metadata" => envelope.metadata.pairs().collect::<Vec<_>>().into_pyobject(py)?.unbind(),
                 _ => return Ok(None),
             }))
         }
@@ -78,6 +80,7 @@ macro_rules! fields {
                     };
                     envelope.delivered = text.map(find).transpose()?;
                 }
+                "metadata" => set_metadata(envelope, Some(value))?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -88,7 +91,7 @@ macro_rules! fields {
 fields! {
     text: message_id actor_id actor_type method_name correlation_id error_message origin traceparent tracestate;
     bytes: payload response_payload;
-    number: timestamp timeout_ms error_code hop_count view_version;
+    number: timestamp timeout_ms error_code handler_code hop_count view_version;
     flag: is_error one_way anywhere retryable;
 }
 

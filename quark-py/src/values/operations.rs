@@ -69,6 +69,7 @@ pub(crate) fn keyed_call(caller: &Caller, envelope: Envelope, key: Option<String
     let call = caller
         .call((envelope.actor_type, envelope.actor_id), envelope.method_name, envelope.payload)
         .encoding(envelope.encoding)
+        .metadata(envelope.metadata)
         .correlation_id(envelope.correlation_id)
         .traceparent(envelope.traceparent)
         .tracestate(envelope.tracestate);

@@ -74,7 +74,7 @@ pub(super) fn start_other_languages(shares: &[Share]) -> Result<bool> {
     for path in paths.flat_map(|path| [path.with_file_name("conftest.py"), path]).filter(|path| path.exists())
     {
         let text = files::text(&path)?;
-        if text.contains("compiled(") || text.contains("BUILT / \"examples\"") {
+        if ["compiled(", "protobuf_flags(", "BUILT / \"examples\""].iter().any(|word| text.contains(word)) {
             return Ok(true);
         }
     }

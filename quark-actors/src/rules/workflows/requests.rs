@@ -54,13 +54,18 @@ pub(crate) struct Record {
     /// The path of the step at which it ends, if any.
     #[prost(string, tag = "9")]
     before: String,
+    /// A replay must read the same code as the run that made the call.
+    #[prost(int32, tag = "10")]
+    handler_code: i32,
 }
 
 impl Record {
     pub(super) fn answer(&self) -> Option<Result<Bytes>> {
         let error =
             self.error.clone().map(|error| Error::from(*error).with_explicit_refusal(self.is_refusal));
-        error.map(Err).or_else(|| self.value.clone().map(Ok))
+        error
+            .map(|error| Err(error.with_received_code(self.handler_code)))
+            .or_else(|| self.value.clone().map(Ok))
     }
 
     fn has_answer(&self) -> bool {
@@ -187,6 +192,7 @@ impl Requests {
             Err(error) if matches!(error.kind(), ErrorKind::Cancelled | ErrorKind::NotRunning) => {}
             Err(error) if own.has_room_for(error.message().len() + error.data().len()) => {
                 record.error = Some(Box::new(error.into()));
+                record.handler_code = quark_core::HandlerCode::number_of(error.handler_code());
                 own.failed.push(Record { is_refusal: error.is_explicit_refusal(), ..record });
             }
             _ => {}

@@ -14,7 +14,7 @@ use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::name_from_utf8;
 
 /// The maximum encoded size of the keys, numbers and lengths of all fields, in bytes.
-const MAX_OVERHEAD_BYTES: usize = 29 * (2 + 10);
+const MAX_OVERHEAD_BYTES: usize = 31 * (2 + 10);
 
 /// An upper bound on the number of bytes that [`encode`] writes.
 pub(super) fn max_encoded_len(envelope: &Envelope) -> usize {
@@ -30,6 +30,7 @@ pub(super) fn max_encoded_len(envelope: &Envelope) -> usize {
         &envelope.tracestate,
         &envelope.chain,
         &envelope.encoding,
+        &envelope.metadata.0,
     ];
     let shape = envelope.shape.as_deref().map_or(0, Bytes::len);
     MAX_OVERHEAD_BYTES + envelope.payload_len() + shape + texts.iter().map(|text| text.len()).sum::<usize>()
@@ -68,6 +69,8 @@ pub(super) fn encode(envelope: &Envelope, buffer: &mut impl BufMut) {
     if let Some(shape) = &envelope.shape {
         put_bytes(buffer, 31, shape);
     }
+    put_number(buffer, 50, i64::from(envelope.handler_code).cast_unsigned());
+    put_bytes(buffer, 51, envelope.metadata.0.as_bytes());
 }
 
 /// Appends a field of text or bytes; nothing if it is empty.
@@ -184,6 +187,8 @@ fn merge(
                 let shape = Some(bytes(tag, wire, rest)?).filter(|shape| !shape.is_empty());
                 envelope.shape = shape.map(|shape| Box::new(copy_payload(shape)));
             }
+            50 => envelope.handler_code = number(wire, rest)? as i32,
+            51 => text(tag, wire, rest, &mut envelope.metadata.0)?,
             _ => skip_field(wire, tag, rest, DecodeContext::default())?,
         }
     }
@@ -404,6 +409,8 @@ mod tests {
             returned: envelope.returned,
             refused: envelope.refused,
             of_step: envelope.of_step,
+            handler_code: envelope.handler_code,
+            metadata: envelope.metadata.0.into(),
             shape: envelope.shape.map(|shape| *shape).unwrap_or_default(),
         }
     }
@@ -447,6 +454,8 @@ mod tests {
             returned: true,
             refused: true,
             of_step: true,
+            handler_code: -50,
+            metadata: crate::types::metadata::Metadata(text(51)),
             shape: Some(Box::new(Bytes::from_static(b"{}"))),
             target: None,
         }

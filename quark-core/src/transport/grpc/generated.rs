@@ -92,6 +92,12 @@ pub struct EnvelopeMessage {
     /// What the payload's encoding cannot express, as a JSON object. Plain peers ignore it. Once a peer is announced, it is within the payload.
     #[prost(bytes = "bytes", tag = "31")]
     pub shape: ::prost::bytes::Bytes,
+    /// Of an error: the handler's own reason, as a status code of gRPC; 0 if it has given none.
+    #[prost(int32, tag = "50")]
+    pub handler_code: i32,
+    /// Of a request: a line "key:value" for each pair, at most 8 KiB in all.
+    #[prost(string, tag = "51")]
+    pub metadata: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

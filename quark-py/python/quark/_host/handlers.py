@@ -1,8 +1,9 @@
 """Wrappers that run the program's handlers in the right context and answer their requests."""
 
+import functools
 import inspect
 import sys
-from typing import Any, Callable, List, Mapping, Optional, Tuple
+from typing import TYPE_CHECKING, Any, Callable, List, Mapping, Optional, Tuple
 
 from .. import _quark
 from .._fence import interpreter
@@ -10,6 +11,9 @@ from .._quark import Request
 from .._runtime.contexts import separate
 from .._runtime.parts import sending_parts
 from .._runtime.requests import HandlerContext, answer, current, exit_child, fail
+
+if TYPE_CHECKING:
+    from concurrent.futures import Executor
 
 #: Actor type, function that starts the handler, and whether it also takes the bridge of its event loop.
 NativeHandler = Tuple[Optional[str], Callable[..., None], bool]
@@ -28,6 +32,13 @@ def wrap(
 
         return wrap_async(handler, handler_context), True
     return _wrap_sync(handler, handler_context), False
+
+
+def on_pool(pool: "Executor", handler: Callable[[Request], Any]) -> Callable[[Request], Any]:
+    """Has a ``def`` handler run on any free thread of a pool. So a request that waits holds up no other one of its id."""
+    pooled = functools.partial(handler)
+    vars(pooled)["_quark_pool"] = pool
+    return pooled
 
 
 def begin_thread() -> None:
@@ -58,7 +69,8 @@ def _wrap_sync(handler: Callable[[Request], Any], handler_context: HandlerContex
     def start(request: Request) -> None:
         separate(handler_context.context).run(run, request)
 
-    return start
+    pool = getattr(handler, "__dict__", {}).get("_quark_pool")
+    return start if pool is None else functools.partial(pool.submit, start)
 
 
 def native_handlers(

@@ -1,5 +1,6 @@
 """The exceptions: one class per error code, all derived from :class:`QuarkError`."""
 
+import enum
 import re
 from typing import Any, ClassVar, Dict, Tuple, Type
 
@@ -10,6 +11,7 @@ __all__ = [
     "CallCancelledError",
     "ConflictError",
     "ConnectionLostError",
+    "HandlerCode",
     "HandlerFailedError",
     "IdInUseError",
     "IncompatibleError",
@@ -132,17 +134,57 @@ class PayloadTooLargeError(QuarkError, ValueError):
     """A payload, or the state of an actor, exceeds its limit; the message has both sizes."""
 
 
+class HandlerCode(enum.IntEnum):
+    """A handler's own reason for a :class:`HandlerFailedError`. The names and numbers are gRPC's status codes."""
+
+    CANCELLED = 1
+    UNKNOWN = 2
+    INVALID_ARGUMENT = 3
+    DEADLINE_EXCEEDED = 4
+    NOT_FOUND = 5
+    ALREADY_EXISTS = 6
+    PERMISSION_DENIED = 7
+    RESOURCE_EXHAUSTED = 8
+    FAILED_PRECONDITION = 9
+    ABORTED = 10
+    OUT_OF_RANGE = 11
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+    DATA_LOSS = 15
+    UNAUTHENTICATED = 16
+
+
 class HandlerFailedError(QuarkError):
     """The handler or method raised, refused, panicked, took too long or dropped the request.
 
-    Exceptions of Python handlers arrive as ``Type: text``. Handlers in other languages may use the same form.
+    Exceptions of Python handlers arrive as ``Type: text``. Handlers in other languages may use the same form. A handler
+    that raises ``HandlerFailedError("no such cart", handler_code=HandlerCode.NOT_FOUND)`` gives its caller that message and code.
     """
 
+    #: The code that the handler has given to its failure, if any. A handler that does not catch this error does not pass it on.
+    handler_code: "HandlerCode | None" = None
     #: The error of the call that made an actor's method fail, also through further actors; else None.
     inner: "QuarkError | None" = None
 
+    def __init__(
+        self,
+        message: str = "",
+        *,
+        handler_code: "HandlerCode | None" = None,
+        delivered: "str | None" = None,
+        retryable: "bool | None" = None,
+        view_version: "int | None" = None,
+    ) -> None:
+        super().__init__(message, delivered=delivered, retryable=retryable, view_version=view_version)
+        if handler_code is not None:
+            if isinstance(handler_code, bool) or not isinstance(handler_code, int) or not 1 <= handler_code <= len(HandlerCode):
+                raise InvalidArgumentError(f"handler_code={handler_code!r}: must be a quark.HandlerCode")
+            self.handler_code = HandlerCode(handler_code)
+            vars(self)["_quark_is_own_code"] = True
+
     def __reduce__(self) -> Tuple[Any, ...]:
-        return (*super().__reduce__(), {"inner": self.inner})
+        return (*super().__reduce__(), {"inner": self.inner, "handler_code": self.handler_code})
 
     @property
     def exception_type(self) -> "str | None":
@@ -254,6 +296,11 @@ for _code, (_name, _description, _delivered, _retryable) in sorted(_quark.error_
     _class = _IN_ORDER[_code - 1]
     _class.code, _class.name, _class._delivered, _class._retryable = _code, _name, _delivered, _retryable
     _BY_CODE[_code] = _class
+
+
+def receive_handler_code(error: QuarkError, code: int, data: bytes) -> None:
+    """Gives the error of a call the code of its handler, and the data that came with it."""
+    vars(error).update(handler_code=HandlerCode(code), _quark_data=data)
 
 
 def error_from_code(

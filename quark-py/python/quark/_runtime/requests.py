@@ -74,6 +74,8 @@ def answer(request: Request, reply: Any, bridge: Optional[_quark.Bridge] = None)
 
 
 def fail(request: Request, error: BaseException, log: bool = True) -> None:
+    if isinstance(error, HandlerFailedError) and error.handler_code and "_quark_is_own_code" in vars(error):
+        return request._fail(describe(error), error.handler_code, vars(error).get("_quark_data"))  # An answer, not a fault.
     try:
         request._fail(describe(error))
     except Exception:

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 #: An object with the buffer protocol: ``bytes``, ``bytearray``, ``memoryview``, ``array``, ``mmap``, a NumPy array.
 Payload = Union[bytes, bytearray, memoryview, "Buffer"]
+#: Strings beside the payload of a request, at most 8 KiB. Keys consist of ``a-z 0-9 . _ -``.
+Metadata = Union[Mapping[str, str], Iterable[Tuple[str, str]]]
 #: A length of time.
 Seconds = Union[float, timedelta]
 #: The id of an actor. An ``int`` or a ``UUID`` stands for its text.

@@ -11,7 +11,7 @@ from .._runtime.errors import NotRunningError, QuarkError
 from .._runtime.event_loop import bridge, wait_for
 from .._runtime.parts import AsyncParts
 from .._runtime.requests import current
-from .._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from .._runtime.types import Call, events_between, MembershipEvent, Metadata, OwnershipChange, Payload, Seconds, SiloInfo
 from .._workflows.step_levels import admit_request
 from .base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, lent_as, results_or_raise
 
@@ -74,6 +74,7 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[False] = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -92,6 +93,7 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[True],
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -109,6 +111,7 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: bool = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -122,14 +125,14 @@ class _AsyncMethods(Base):
         ended. With ``view``, the reply is a read-only memoryview, which saves copying it to ``bytes``; its memory
         is freed when all views of it are gone or released.
 
-        ``encoding`` names the format of payload and reply for handlers that support several. ``idempotency_key`` and
-        ``retry`` are those of :meth:`actor`.
+        ``encoding`` names the format of payload and reply for handlers that support several. The handler reads ``metadata``
+        as :attr:`quark.Request.metadata`. ``idempotency_key`` and ``retry`` are those of :meth:`actor`.
 
         Raises a :class:`quark.QuarkError` if the call fails.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         admit_request()
-        future, handle = self._native.call(bridge(), message, timeout, view, current.get(), idempotency_key, retry)
+        future, handle = self._native.call(bridge(), message, timeout, view, current.get(), idempotency_key, retry, metadata)
         try:
             reply: Union[bytes, memoryview] = await future
             return reply
@@ -149,6 +152,7 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> "AsyncParts[bytes]":
         """Calls an actor that answers in parts: ``async for part in silo.call_stream(…)``.
 
@@ -157,7 +161,7 @@ class _AsyncMethods(Base):
         first part.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        return AsyncParts(lambda: self._call_parts(message, timeout), bytes)
+        return AsyncParts(lambda: self._call_parts(message, timeout, metadata), bytes)
 
     @overload
     async def call_many(
@@ -210,11 +214,12 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> None:
         """Sends a one-way request, which is delivered at most once. Returns as soon as it is queued on a live link.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        begun = self._native.notify(bridge(), message, timeout, current.get())
+        begun = self._native.notify(bridge(), message, timeout, current.get(), metadata)
         if begun is not None:
             await wait_for(begun)
 
@@ -232,6 +237,12 @@ class _AsyncMethods(Base):
         follow an event already go by its view.
         """
         return _events(self._native, self._native.latest_view(), since)
+
+
+def begin_call(silo: Base, message: Any, timeout: Optional[Seconds], metadata: Optional[Metadata]) -> Any:
+    """Sends a call without waiting for it. Returns its future, and the handle that cancels it."""
+    admit_request()
+    return silo._native.call(bridge(), message, timeout, False, current.get(), None, None, metadata)
 
 
 async def _events(

@@ -83,14 +83,14 @@ class Base:
     _async_work: Optional[AsyncWork] = None
 
     def _begin_parts(
-        self, actor_type: str, actor_id: str, method: str, payload: bytes, *, timeout: Optional[Seconds], encoding: str
+        self, actor_type: str, actor_id: str, method: str, payload: bytes, *, timeout: Optional[Seconds], encoding: str, metadata: Any = None
     ) -> _quark.Parts:
         """Calls a method of an actor that answers in parts."""
         message = (actor_type, actor_id, method, payload, None, None, None, encoding)
-        return self._call_parts(message, timeout)
+        return self._call_parts(message, timeout, metadata)
 
-    def _call_parts(self, message: Any, timeout: Optional[Seconds]) -> _quark.Parts:
-        return self._native.call_parts(message, timeout, requests.current.get())
+    def _call_parts(self, message: Any, timeout: Optional[Seconds], metadata: Any = None) -> _quark.Parts:
+        return self._native.call_parts(message, timeout, requests.current.get(), False, metadata)
 
     @overload
     def actor(

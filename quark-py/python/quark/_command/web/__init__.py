@@ -31,7 +31,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 
 def run(options: Options) -> int:
     """Serves the page until it is interrupted."""
-    from .server import Server
+    from .server import WebServer
     from .work import Work
 
     if options.token is not None and not re.fullmatch(r"[\w-]{16,256}", options.token, re.ASCII):
@@ -39,7 +39,7 @@ def run(options: Options) -> int:
     store = _store(options)
     options.check_discovery()
     with contextlib.ExitStack() as stack:
-        server = stack.enter_context(Server(options))
+        server = stack.enter_context(WebServer(options))
         _quark.require_http_token(server.token)
         client = stack.enter_context(options.client(Client, http="127.0.0.1:0"))
         print(f"cluster {options.cluster}: {server.url}/#token={server.token if options.token is None else 'TOKEN'}")

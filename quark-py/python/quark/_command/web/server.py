@@ -39,7 +39,7 @@ class Refusal(Exception):
         self.status = status
 
 
-class Server(socketserver.ThreadingTCPServer):
+class WebServer(socketserver.ThreadingTCPServer):
     """Listens from its creation on."""
 
     allow_reuse_address = daemon_threads = True
@@ -75,7 +75,7 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 class _Request(BaseHTTPRequestHandler):
-    server: Server
+    server: WebServer
     timeout = 20
 
     def log_message(self, format: str, *args: Any) -> None:
