@@ -1,4 +1,4 @@
-//! `bench --calls`: an echo between two processes, through Quark, ZeroMQ and one gRPC stream.
+//! `bench --calls`: an echo between two processes, through Quark, ZeroMQ and one gRPC stream, and through a generated stub.
 //!
 //! The programs in C share `dev/bench/calls/harness.c`, and those in Python `dev/bench/python/calls.py`.
 
@@ -81,6 +81,13 @@ const LIBRARIES: [&Library; 7] = [
     },
 ];
 
+/// The same servicer and stub, on Quark and on gRPC.
+const STUBS: [&Library; 2] = [
+    &Library { label: "a stub on Quark", name: "stub_on_quark", kind: WITH_PROTOC },
+    &Library { label: "a stub on gRPC", name: "stub_on_grpc", kind: WITH_PROTOC },
+];
+const WITH_PROTOC: Kind = Kind::PeerInPython { module: "grpc_tools", package: "grpcio-tools" };
+
 /// The headings of the rates, each with the callers and the bytes of a payload.
 const LOADS: [(&str, u32, u32); 3] =
     [("one at a time", 1, 64), ("256 at a time", 256, 64), ("256 at a time, 1 KiB", 256, 1024)];
@@ -106,14 +113,31 @@ pub(super) fn tables() -> Vec<Table> {
         let rates = [&QUARK, &ZEROMQ].map(|library| rate(cases(library)[load]));
         goals.goal(&format!("calls in C, {} / ZeroMQ", headings[load]), rates, AtLeast(least));
     }
-    vec![table, goals]
+    vec![table, stubs(&mut goals), goals]
+}
+
+/// Returns the table of the stubs, and adds its goals.
+fn stubs(goals: &mut Table) -> Table {
+    let mut table = Table::new("stubs", ["on Quark", "on gRPC", "Quark / gRPC"]);
+    for (label, callers, least) in [("1 caller", 1, 2.0), ("64 callers", 64, 10.0)] {
+        let case =
+            |library| Case::new(Program::Calls(library), "call", Store::None).callers(callers).size(64);
+        let [ours, theirs] = STUBS.map(|library| Figure::of(case(library), "rate"));
+        goals.goal(
+            &format!("a stub with {label}, Quark / gRPC"),
+            [ours.clone(), theirs.clone()],
+            AtLeast(least),
+        );
+        table.row(label, [Cell::Value(ours.clone()), Cell::Value(theirs.clone()), Cell::Ratio(ours, theirs)]);
+    }
+    table
 }
 
 /// The libraries that the cases use, each once.
 pub(super) fn libraries_of(cases: &[Case]) -> Vec<&'static Library> {
     let is_used =
         |library: &&'static Library| cases.iter().any(|case| case.program == Program::Calls(library));
-    LIBRARIES.into_iter().filter(is_used).collect()
+    LIBRARIES.into_iter().chain(STUBS).filter(is_used).collect()
 }
 
 /// Returns the plan without the peers that are not installed, and a note on each of these.
@@ -247,7 +271,7 @@ mod tests {
     #[test]
     fn a_missing_peer_is_left_out_and_named_with_its_package() {
         let has_no_zeromq = |library: &Library| Ok(*library != ZEROMQ);
-        let (left, notes) = without_missing(&plan(Some("goals")), has_no_zeromq).unwrap();
+        let (left, notes) = without_missing(&plan(Some("calls in C,")), has_no_zeromq).unwrap();
         assert!(left.into_iter().eq(cases(&QUARK)));
         assert_eq!(
             notes,
