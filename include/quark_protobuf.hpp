@@ -161,6 +161,7 @@ class Stub {
 public:
     /// Takes the full name, such as "shop.Carts".
     Stub(const Through &through, std::string service) : through_(through), service_(std::move(service)), found_(detail::find(service_)) {}
+    Stub(const Through &&, std::string) = delete;
 
     /// Calls a method, and waits for its reply.
     template <class Out, class In>
