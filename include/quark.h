@@ -2493,6 +2493,8 @@ const quark_silo_t *quark_request_silo(const quark_request_t *request);
  * with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
  * later calls. Running tasks finish first. With `UINT64_MAX`, tasks and steps have no limit, and the rest has 10 s.
  *
+ * If one-way requests are left undelivered, it stops and returns `QUARK_TIMEOUT`, with their number in the message.
+ *
  * Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
  * stops after the callback has returned.
  *
@@ -2553,8 +2555,8 @@ quark_status_t quark_silo_call_async(const quark_silo_t *silo,
 
 /**
  * Sends a one-way request. Returns once it is queued on a live link to the owner or in the silo's own inbox.
- * The handler gets it at most once; later failures are not reported. Blocks for at most `timeout_ms` (0: the
- * default timeout).
+ * The handler gets it at most once; later failures are not reported. While the handler is behind, it waits for room, and
+ * fails with `QUARK_OVERLOADED` after `timeout_ms` (0: the default timeout).
  *
  * Free `error` with `quark_error_free`.
  */
@@ -2689,12 +2691,14 @@ quark_status_t quark_client_start(const quark_config_t *config,
                                   quark_error_t **error);
 
 /**
- * Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
+ * Waits at most `drain_ms` (0: not at all) for calls in progress and for its one-way requests to arrive, then stops as described for
  * `quark_silo_stop`.
  *
  * Free `error` with `quark_error_free`.
  */
-quark_status_t quark_client_stop(quark_client_t *client, uint64_t drain_ms, quark_error_t **error);
+quark_status_t quark_client_stop(quark_client_t *client,
+                                 uint64_t drain_ms,
+                                 quark_error_t **error);
 
 /**
  * Frees a client like `quark_silo_free`. NULL is allowed.

@@ -226,7 +226,7 @@ public:
             });
     }
 
-    /// Sends a one-way request. Returns once it is queued on a live link.
+    /// Sends a one-way request. Waits for room at the handler, and returns once it is queued on a live link.
     Result<void> try_notify(std::string_view actor_type, std::string_view actor_id, std::string_view method,
                             BytesView payload = {}, Timeout timeout = {}) const {
         const Message message(actor_type, actor_id, method, timeout);
@@ -374,7 +374,7 @@ public:
     }
 
     /// Leaves the cluster. Answers received requests and waits for running callbacks, for at most `drain` (0: no wait).
-    /// By default, running tasks and steps have no limit, and the rest has 10 s.
+    /// By default, running tasks and steps have no limit, and the rest has 10 s. Fails if one-way requests are left undelivered.
     Result<void> try_stop(std::chrono::milliseconds drain = (std::chrono::milliseconds::max)()) {
         if (drain.count() < 0) {
             return detail::invalid("drain", std::to_string(drain.count()) + "ms", "must not be less than 0");

@@ -88,6 +88,6 @@ async fn main() -> Result<()> {
     let silo = builder.actor(|_id| Cart).actor(|_id| Locker).start().await?;
     println!("ready");
     tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new())).await.ok();
-    silo.stop(Duration::from_secs(10)).await;
+    silo.stop(Duration::from_secs(10)).await?;
     Ok(())
 }

@@ -637,7 +637,9 @@ pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
                     }
                 }
             }
-            ["stop", id] => silos.remove(id).expect("it was started").stop(Duration::from_secs(10)).await,
+            ["stop", id] => {
+                silos.remove(id).expect("it was started").stop(Duration::from_secs(10)).await.unwrap();
+            }
             _ => return Err(line.clone().into()),
         }
         println!("done");

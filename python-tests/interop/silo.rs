@@ -161,6 +161,6 @@ async fn main() -> Result<()> {
     println!("ready");
     let closed = tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new()));
     drop(closed.await);
-    silo.stop(Duration::from_secs(5)).await;
+    silo.stop(Duration::from_secs(5)).await?;
     Ok(())
 }

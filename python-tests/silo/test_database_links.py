@@ -57,12 +57,12 @@ async def test_a_client_and_silos_call_each_other_and_the_log_and_the_status_say
 async def test_a_silo_that_stops_is_gone_at_once_and_has_got_its_one_way_requests_in_order(url):
     with running("a", url) as a:
         async with quark.Client(membership=url) as client:
-            for number in range(300):
+            for number in range(1200):  # More than may be under way at once.
                 await client.notify("a", "1", f"m{number}")
         a.process.stdin.close()
         a.wait_for("stopped")
         handled = [line.split()[1] for line in a.text.splitlines() if line.startswith("handled")]
-        assert handled == [f"m{number}" for number in range(300)]
+        assert handled == [f"m{number}" for number in range(1200)]
         assert sql(url, "SELECT count(*) FROM quark.silo") == "0"
 
 

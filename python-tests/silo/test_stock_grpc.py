@@ -73,6 +73,16 @@ async def test_a_plain_grpc_server_can_answer_calls(cluster_name):
                     pass
 
 
+async def test_a_plain_grpc_server_gets_all_one_way_requests_although_it_returns_no_credit(cluster_name):
+    received = []
+    with StockServer(lambda message: received.append(int(message.method_name))) as server:
+        membership = f"static://stock@{server.address}"
+        async with quark.Client(membership=membership, cluster=cluster_name) as client:
+            for number in range(1000):
+                await client.notify("T", "1", str(number), bytes(10_000))
+        assert sorted(received) == list(range(1000))
+
+
 async def test_the_standard_health_service_answers(silo):
     """Statuses are SERVING (1), NOT_SERVING (2) and SERVICE_UNKNOWN (3). Field 1 of the request names the service."""
     import grpc

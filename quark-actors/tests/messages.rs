@@ -438,7 +438,7 @@ async fn a_job_begins_again_after_each_stop_and_is_set_aside_after_five_crashes(
     for run in 1..=12 {
         world.stage.wait_for_runs("job", run).await;
         if run <= 7 {
-            silo.stop(MINUTE).await;
+            silo.stop(MINUTE).await.unwrap();
         }
         drop(silo);
         silo = world.silo(&format!("silo-{run}")).await;
@@ -457,7 +457,7 @@ async fn only_a_job_that_has_used_a_key_does_not_begin_again_after_keep_keys() {
         send(&silo, actor, actor, &[text], "").await.unwrap();
         world.stage.wait_for_runs(text, 1).await;
     }
-    silo.stop(MINUTE).await;
+    silo.stop(MINUTE).await.unwrap();
     drop(silo);
     world.options.clock.advance(73 * HOUR).await;
     world.stage.is_open.send_replace(true);
@@ -529,7 +529,7 @@ async fn a_call_with_a_key_whose_turn_a_stop_cuts_off_is_repeated_at_the_next_ow
     let (owner, other) = if second.owns("Board", "ann").unwrap() { (second, first) } else { (first, second) };
     let stop = async {
         world.stage.wait_for_runs("hang", 1).await;
-        owner.stop(Duration::from_millis(50)).await;
+        owner.stop(Duration::from_millis(50)).await.unwrap();
     };
     let (answer, ()) = tokio::join!(async { Board::at(&other, "ann").retry().hang_once().await }, stop);
     assert_eq!(answer, Ok(1));

@@ -221,7 +221,7 @@ impl World {
         let (silo, _) = self.silo("first", clock.clone(), Duration::ZERO).await;
         messages::enqueue(&silo, Sleeper::to("0").rest()).await.unwrap();
         clock.advance(Duration::from_secs(60)).await;
-        silo.stop(Duration::from_secs(30)).await;
+        silo.stop(Duration::from_secs(30)).await.unwrap();
         let job = jobs!(self.store).load_job(ActorKey::new("Sleeper", "0"), None).await.unwrap();
         let WholeJob { row, arguments, body, .. } = job.unwrap();
         assert!(row.due() > Some(SystemTime::now() + DAY / 2), "{row:?} is not suspended");
@@ -253,7 +253,7 @@ impl World {
         // It takes over from another, because the silo with the lowest id reads all queues once, for its audit.
         let (other, _) = self.silo("elder", Clock::default(), Duration::ZERO).await;
         let (silo, watched) = self.silo("idle", Clock::default(), Duration::ZERO).await;
-        other.stop(Duration::from_secs(30)).await;
+        other.stop(Duration::from_secs(30)).await.unwrap();
         drop(other);
         tokio::time::sleep(AUDIT_PAUSE).await;
         let first = watched.looks.lock().unwrap().len() + 1;
@@ -277,7 +277,7 @@ impl World {
         }
         look().await;
         let looks = watched.looks.lock().unwrap().split_off(first);
-        silo.stop(Duration::from_secs(30)).await;
+        silo.stop(Duration::from_secs(30)).await.unwrap();
         let rows = looks.windows(2).map(|pair| pair[1].0 - pair[0].0).max().unwrap();
         (rows, looks[LOOKS / 2..].iter().map(|(_, heap)| heap - before).min().unwrap())
     }
@@ -322,7 +322,7 @@ async fn idle_reads_cost_a_silo_no_more_rows_or_memory_with_many_sleeping_jobs_a
     println!(
         "{jobs} jobs have woken, a tenth each after {tenths:.1?}, with {rows} rows read and up to {peak} bytes"
     );
-    silo.stop(Duration::from_secs(30)).await;
+    silo.stop(Duration::from_secs(30)).await.unwrap();
     assert_eq!(RUNS.each_ref().map(|runs| runs.load(Relaxed)), [1, jobs]);
     std::fs::remove_dir_all(folder).unwrap();
 }

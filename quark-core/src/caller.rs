@@ -59,9 +59,9 @@ impl Caller {
         Call { caller: self.clone(), message }
     }
 
-    /// Creates a one-way message to an actor, which is sent when awaited. It completes when the message is queued on
-    /// a live link or in the local silo's inbox. The message is delivered at most once. Later failures are only
-    /// counted.
+    /// Creates a one-way message to an actor, which is sent when awaited. It waits until the receiver has room, or fails with
+    /// `OVERLOADED` at its timeout, and completes when the message is queued on a live link or in the local silo's inbox. The message
+    /// is delivered once, unless its link breaks or a process dies. Failures of its handler are only logged and counted.
     pub fn notify(
         &self,
         actor: impl Into<Actor>,
@@ -530,7 +530,7 @@ impl IntoFuture for Call {
 pub struct Notification(Call);
 
 impl Notification {
-    /// Sets the time limit for reaching a live link. Default 30 s, configurable.
+    /// Sets the time limit for finding room and a live link. Default 30 s, configurable.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self(self.0.timeout(timeout))
     }

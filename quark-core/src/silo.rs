@@ -127,8 +127,11 @@ impl Silo {
     ///
     /// Called from inside an async handler, it returns immediately, and the stop happens after the handler has
     /// returned.
-    pub async fn stop(&self, drain: Duration) {
-        stop(self.caller.0.clone(), drain).await;
+    ///
+    /// # Errors
+    /// `TIMEOUT` with the number of one-way requests that may not have been delivered. The silo has stopped nevertheless.
+    pub async fn stop(&self, drain: Duration) -> Result<()> {
+        stop(self.caller.0.clone(), drain).await
     }
 }
 

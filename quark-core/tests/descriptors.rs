@@ -49,5 +49,5 @@ async fn with_few_descriptors() {
 
     drop(strangers);
     late.call(("T", "1"), "", "").timeout(LIMIT).await.expect("accepting resumes");
-    silo.stop(LIMIT).await;
+    silo.stop(LIMIT).await.unwrap();
 }

@@ -44,7 +44,7 @@ async fn a_watch_reports_owned_ranges_then_losses_and_gains() {
         assert_eq!(a.owns("T", &id).unwrap(), second.owned.contains_actor("T", &id));
         assert_eq!(b.owns("T", &id).unwrap(), second.lost.contains_actor("T", &id));
     }
-    b.stop(LIMIT).await;
+    b.stop(LIMIT).await.unwrap();
     let third = next(&mut heard).await.unwrap();
     assert_eq!((third.gained, third.owned), (second.lost, HashRanges::all()));
     assert!(third.view_version > second.view_version);
@@ -81,7 +81,7 @@ async fn a_leaving_silo_loses_everything_before_the_watch_ends() {
     });
     // The silo owns nothing any more while it still answers received requests.
     let stopping = tokio::spawn(async move {
-        c.stop(LIMIT).await;
+        c.stop(LIMIT).await.unwrap();
         c
     });
     assert_eq!(next(&mut heard_by_c).await.unwrap().lost, of_c);
@@ -105,7 +105,7 @@ async fn a_leaving_silo_loses_everything_regardless_of_its_view() {
     let mut heard = a.watch_ownership(None).unwrap();
     next(&mut heard).await.unwrap();
     let caller = a.caller().clone();
-    let stopping = tokio::spawn(async move { a.stop(LIMIT).await });
+    let stopping = tokio::spawn(async move { a.stop(LIMIT).await.unwrap() });
     assert_eq!(next(&mut heard).await.unwrap().lost, HashRanges::all());
     assert!(caller.is_running() && !caller.owns("T", "1").unwrap());
     assert!(
@@ -124,7 +124,7 @@ async fn a_stop_waits_until_the_host_has_handled_the_loss() {
     next(&mut heard).await.unwrap();
     let (sender, mut has_ended) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
-        a.stop(LIMIT).await;
+        a.stop(LIMIT).await.unwrap();
         sender.send(a).map_err(drop).unwrap();
     });
     assert_eq!(next(&mut heard).await.unwrap().lost, HashRanges::all());
@@ -142,7 +142,7 @@ async fn a_stop_waits_for_an_unresponsive_host_only_until_its_deadline() {
     let a = start(silo("a", "deaf")).await;
     let mut heard = a.watch_ownership(None).unwrap();
     next(&mut heard).await.unwrap();
-    tokio::time::timeout(LIMIT, a.stop(Duration::from_millis(50))).await.unwrap();
+    tokio::time::timeout(LIMIT, a.stop(Duration::from_millis(50))).await.unwrap().unwrap();
     assert_eq!((next(&mut heard).await.unwrap().lost, next(&mut heard).await), (HashRanges::all(), None));
 }
 
@@ -162,7 +162,7 @@ async fn rings_are_watched_by_declared_type() {
     let mut its = declares.watch_ownership(Some("Counter")).unwrap();
     assert_eq!(next(&mut its).await.unwrap().owned, taken);
     drop(its);
-    declares.stop(LIMIT).await;
+    declares.stop(LIMIT).await.unwrap();
     assert_eq!(next(&mut counter).await.unwrap().gained, taken);
     // The ring of types that no silo declares has not changed.
     drop(counter);
@@ -191,7 +191,7 @@ async fn a_client_owns_nothing() {
     let client = Client::builder().membership("memory://client".parse().unwrap()).start().await.unwrap();
     assert!(!client.owns("T", "1").unwrap());
     let mut heard = client.watch_ownership(None).unwrap();
-    client.stop(Duration::ZERO).await;
+    client.stop(Duration::ZERO).await.unwrap();
     assert_eq!(next(&mut heard).await, None);
 }
 
@@ -234,7 +234,7 @@ async fn a_briefly_evicted_silo_loses_and_regains_everything() {
         assert_eq!(next(&mut heard).await.unwrap().gained, HashRanges::all());
     }
     assert!(me.owns("T", "1").unwrap());
-    let stopping = tokio::spawn(async move { me.stop(LIMIT).await });
+    let stopping = tokio::spawn(async move { me.stop(LIMIT).await.unwrap() });
     assert_eq!((next(&mut heard).await.unwrap().lost, next(&mut heard).await), (HashRanges::all(), None));
     stopping.await.unwrap();
 }
@@ -271,7 +271,7 @@ async fn a_request_is_forwarded_once_and_then_refused_with_the_view_of_the_refus
     let third = counting("third", "memory://refuses", &handled).start().await.unwrap();
     let fourth = counting("fourth", "memory://refuses", &handled).start().await.unwrap();
     for _ in 0..3 {
-        counting("passing", "memory://refuses", &handled).start().await.unwrap().stop(LIMIT).await;
+        counting("passing", "memory://refuses", &handled).start().await.unwrap().stop(LIMIT).await.unwrap();
     }
     until_views(&third, |view| view.silos().len() == 2).await;
     let others = format!("static://third@{}", third.endpoint());
@@ -359,7 +359,7 @@ async fn a_draining_silo_gains_nothing_until_it_resumes() {
     a.drain().await.unwrap();
     assert_eq!(ranges(&a, &a), owned);
     until_views(&c, |view| view.silo("a").is_some_and(|info| info.is_draining())).await;
-    b.stop(LIMIT).await;
+    b.stop(LIMIT).await.unwrap();
     until_views(&a, |view| view.silos().count() == 2).await;
     let change = next(&mut heard_by_c).await.unwrap();
     assert_eq!(change.owned, HashRanges::all().difference(&owned), "c takes over the ranges of b");

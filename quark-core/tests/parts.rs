@@ -204,7 +204,7 @@ async fn a_silo_that_ends_says_how_many_parts_came_and_one_that_stops_delivers_a
     until(|| client.silos().len() == 1).await;
     let reading = tokio::spawn(read_all(client.call(("Counter", "1"), "slowly", "200 10").parts()));
     until(|| counter.sent.load(Ordering::SeqCst) > 5).await;
-    silo.stop(Duration::from_secs(20)).await;
+    silo.stop(Duration::from_secs(20)).await.unwrap();
     assert_eq!(reading.await.unwrap()?.0, 200);
 
     let silo = counter.silo("b", "parts-ends").start().await?;
@@ -235,7 +235,7 @@ async fn parts_that_are_never_read_end_their_handler() -> Result<()> {
     assert_eq!(client.call(("Counter", "1"), "whole", "1 1").await?, "whole");
     drop(unread);
     until(|| counter.cut_off.load(Ordering::SeqCst) == 1).await;
-    client.stop(Duration::ZERO).await;
+    client.stop(Duration::ZERO).await.unwrap();
     let error = client.call(("Counter", "1"), "count", "1 1").parts().begin().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::NotRunning);
     Ok(())
@@ -254,7 +254,8 @@ async fn a_silo_that_stops_ends_endless_answers() -> Result<()> {
     let client = Client::builder().membership("memory://parts-endless".parse()?).start().await?;
     let mut stream = client.call(("T", "1"), "follow", "").parts();
     assert!(stream.next().await?.is_some());
-    let (error, ()) = tokio::join!(stream.next(), silo.stop(Duration::from_secs(2)));
+    let (error, stopped) = tokio::join!(stream.next(), silo.stop(Duration::from_secs(2)));
+    stopped.unwrap();
     let error = error.unwrap_err();
     assert_eq!(
         error.to_string(),

@@ -129,7 +129,7 @@ async fn a_client_with_a_zone_gets_the_stateless_workers_of_its_zone() {
     }
     assert_eq!(answers, ["near", "next", "near", "next"]);
     for silo in near {
-        silo.stop(LIMIT).await;
+        silo.stop(LIMIT).await.unwrap();
     }
     until("the near silos have left", || client.silos().len() == 1).await;
     assert_eq!(answer(&client, "Worker", "1").await.unwrap(), "far");
@@ -204,7 +204,7 @@ async fn requests_from_original_silos_to_a_draining_silo_are_forwarded() {
     until("all silos see each other", || [&a, &b, &c].iter().all(|silo| silo.silos().len() == 3)).await;
     a.drain().await.unwrap();
     let kept: Vec<_> = actors_of("a", |actor| a.owner("T", actor).unwrap()).take(5).collect();
-    c.stop(LIMIT).await;
+    c.stop(LIMIT).await.unwrap();
     until("c is gone", || a.silos().len() == 2 && b.silos().len() == 2).await;
 
     // The placement of an original silo, which assumes 150 points per silo and knows no drains.
@@ -238,7 +238,7 @@ async fn requests_from_original_silos_to_a_draining_silo_are_forwarded() {
             assert_eq!(response.into_result().unwrap(), handled_by);
         }
     }
-    original.stop(LIMIT).await;
+    original.stop(LIMIT).await.unwrap();
 }
 
 #[tokio::test]
@@ -262,7 +262,7 @@ async fn calls_follow_a_drain_or_weight_change_immediately() {
     }
     let error = a.set_virtual_nodes(100_001).await.unwrap_err();
     assert_eq!(error.to_string(), "INVALID_ARGUMENT: virtual_nodes=100001: must be 1 to 100000");
-    a.stop(LIMIT).await;
+    a.stop(LIMIT).await.unwrap();
     for refused in [a.drain().await, a.resume().await, a.set_virtual_nodes(1).await] {
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::NotRunning);
     }

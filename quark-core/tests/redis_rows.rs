@@ -65,10 +65,10 @@ async fn a_silo_that_leaves_is_not_said_to_be_evicted() {
         let leaves = serving(&id, &cluster, "127.0.0.1:0").await;
         eventually("the new silo is seen", || async { (stays.silos().len() == 2).then_some(()) }).await;
         call_many(&stays).await;
-        leaves.stop(LIMIT).await;
+        leaves.stop(LIMIT).await.unwrap();
         eventually("the silo is no longer seen", || async { (stays.silos().len() == 1).then_some(()) }).await;
     }
-    stays.stop(LIMIT).await;
+    stays.stop(LIMIT).await.unwrap();
     let said = said.lock().unwrap();
     assert!(!said.iter().any(|text| text.contains("leaves-in-order")), "{said:#?}");
 }

@@ -88,7 +88,7 @@ async fn a_handler_refuses_with_any_error() {
     }
     let unknown = a.call(("T", "1"), "say", "x").to_silo("c".parse().unwrap()).await.unwrap_err();
     assert_eq!(unknown.kind(), ErrorKind::NoSilo);
-    b.stop(LIMIT).await;
+    b.stop(LIMIT).await.unwrap();
 }
 
 /// Keeps requests waiting, and gives them back when its silo stops.
@@ -253,12 +253,12 @@ async fn old_one_way_requests_follow_their_actor_through_many_stops_after_their_
     let client = cluster.client().await;
     let sender = client.id().to_string();
     notify_numbers(&client, "1", 100).await;
-    client.stop(LIMIT).await;
+    client.stop(LIMIT).await.unwrap();
     for number in 0..12 {
         sleep(Duration::from_secs(60)).await;
         let next = cluster.silo(&format!("next-{number}")).await;
         let began = Instant::now();
-        silo.stop(LIMIT).await;
+        silo.stop(LIMIT).await.unwrap();
         assert!(began.elapsed() < LIMIT / 4 && mailbox.take().is_empty());
         assert_eq!((unawaited(&silo), next.1.0.lock().unwrap().len()), (vec![], 100));
         (silo, mailbox) = next;
@@ -291,7 +291,7 @@ async fn one_way_requests_that_cannot_be_passed_on_are_reported() {
     let cluster = Cluster::new("lost");
     let (last, _) = cluster.silo("last").await;
     notify_numbers(&last, "1", 3).await;
-    last.stop(LIMIT).await;
+    assert!(last.stop(LIMIT).await.unwrap_err().message().contains(" 3 one-way requests "));
     assert_eq!(unawaited(&last), ["T/add NO_SILO 3"]);
 
     // Some are in the outbox, the others are held because it is full.
@@ -299,7 +299,9 @@ async fn one_way_requests_that_cannot_be_passed_on_are_reported() {
     notify_numbers(&a, "1", 40).await;
     let _b = cluster.silo("b").await;
     cluster.1.cut("a", "b");
-    a.stop(Duration::from_millis(300)).await;
+    assert!(
+        a.stop(Duration::from_millis(300)).await.unwrap_err().message().contains(" 40 one-way requests ")
+    );
     assert_eq!(unawaited(&a), ["T/add NOT_RUNNING 40"]);
 
     let (never, _) = returning("never", "never", usize::MAX).await;

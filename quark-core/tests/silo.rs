@@ -256,7 +256,7 @@ async fn a_request_for_an_actor_of_another_silo_is_forwarded_once() {
     passed_on.hop_count = 1;
     let error = sender.send("a", passed_on, LIMIT).await.unwrap().into_result().unwrap_err();
     assert_eq!((error.kind(), error.is_retryable()), (ErrorKind::NotOwner, true));
-    sender.stop(LIMIT).await;
+    sender.stop(LIMIT).await.unwrap();
 }
 
 #[tokio::test]
@@ -282,7 +282,7 @@ async fn a_silo_that_waits_for_min_silos_serves_no_requests() {
     let _b = echo_silo("b", "waits").await;
     until("a serves", || a.view().general_ring().silos().count() == 2).await;
     assert_eq!(ask("Any").await.unwrap(), "a:x");
-    sender.stop(LIMIT).await;
+    sender.stop(LIMIT).await.unwrap();
 }
 
 struct Refuse;
@@ -340,7 +340,7 @@ async fn a_planned_leave_fails_no_accepted_call() {
         }
     });
     tokio::time::sleep(Duration::from_millis(100)).await;
-    b.stop(LIMIT).await;
+    b.stop(LIMIT).await.unwrap();
     assert!(!b.is_running());
     assert_eq!(b.call(("T", "1"), "", "").await.unwrap_err().kind(), ErrorKind::NotRunning);
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -441,7 +441,7 @@ async fn a_handler_may_stop_its_own_silo() {
         .handler(move |_: Request| {
             let held = held.clone();
             async move {
-                held.lock().await.as_ref().unwrap().stop(LIMIT).await;
+                held.lock().await.as_ref().unwrap().stop(LIMIT).await.unwrap();
                 Ok("stopping")
             }
         })

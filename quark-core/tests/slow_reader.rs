@@ -139,5 +139,5 @@ async fn row_5_a_caller_that_does_not_read_costs_bounded_memory_and_nobody_else_
     };
     tokio::time::timeout(LIMIT, reading).await.in_time("all requests are answered");
     println!("{replies} replies, {refusals} refusals");
-    silo.stop(LIMIT).await;
+    silo.stop(LIMIT).await.unwrap();
 }

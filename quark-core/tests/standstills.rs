@@ -138,15 +138,16 @@ async fn requests_that_have_waited_go_to_a_silo_that_has_joined_meanwhile() {
 }
 
 #[tokio::test]
-async fn no_more_requests_wait_than_a_handler_may_have_and_a_stop_loses_none_of_them() {
+async fn no_more_calls_wait_than_a_handler_may_have_and_no_one_way_request_is_lost() {
     let handled = Handled::default();
     let silo = handled.by("a", &Cluster::new(Kind::Redis)).configure(|config| config.inbox_capacity = 2);
     let silo = silo.start().await.unwrap();
     stand_still();
     let notify = |method| silo.notify(("T", "ann"), method, "").into_future();
-    let (first, second, third, ()) =
-        tokio::join!(biased; notify("first"), notify("second"), notify("third"), silo.stop(LIMIT));
-    assert!(first.is_ok() && second.is_ok());
+    let call = silo.call(("T", "ann"), "third", "").into_future();
+    let (first, second, third, fourth, stopped) =
+        tokio::join!(biased; notify("first"), notify("second"), call, notify("fourth"), silo.stop(LIMIT));
+    assert_eq!([first, second, fourth, stopped], [Ok(()), Ok(()), Ok(()), Ok(())]);
     assert_eq!(third.unwrap_err().kind(), ErrorKind::Isolated);
-    assert_eq!(handled.methods(), ["first", "second"]);
+    assert_eq!(handled.methods(), ["first", "second", "fourth"]);
 }

@@ -167,6 +167,19 @@ impl Host {
         info
     }
 
+    async fn tell(
+        &self,
+        id: &str,
+        method: &str,
+        payload: String,
+        timeout: Duration,
+    ) -> quark_core::Result<()> {
+        self.transport
+            .send("b", Envelope::request("T", id, method, payload).one_way(), timeout)
+            .await
+            .map(drop)
+    }
+
     async fn ask(&self, target: &str, method: &str, payload: &str) -> quark_core::Result<String> {
         let request = Envelope::request("T", "1", method, payload.to_owned());
         let response = self.transport.send(target, request, LIMIT).await?;
@@ -214,6 +227,9 @@ contract! {
     a_taken_address_is_refused
     answers_of_many_requests_find_their_callers
     requests_to_one_actor_keep_their_order_beside_large_ones
+    one_way_requests_wait_for_room_and_hold_up_no_other_actor_and_no_call
+    a_stop_delivers_the_one_way_requests_that_were_accepted
+    a_stop_counts_the_one_way_requests_that_it_could_not_deliver
 }
 
 async fn a_request_is_answered_once(network: Network) {
@@ -263,7 +279,7 @@ async fn waiting_requests_reach_a_silo_that_starts_later(network: Network) {
     let a = network.host_at("a", None, impatient()).await;
     let early = network.host("b").await;
     let info = early.info();
-    early.transport.stop(LIMIT).await;
+    early.transport.stop(LIMIT).await.unwrap();
     drop(early);
     assert_eq!(a.transport.connect(&info).await.unwrap_err().kind(), ErrorKind::Unreachable);
     let waiting = a.ask("b", "", "x");
@@ -316,7 +332,7 @@ async fn disconnecting_ends_unsent_calls(network: Network) {
     let a = network.host_at("a", None, impatient()).await;
     let gone = network.host("b").await;
     let info = gone.info();
-    gone.transport.stop(LIMIT).await;
+    gone.transport.stop(LIMIT).await.unwrap();
     drop(gone);
     let _ = a.transport.connect(&info).await;
     let (ended, ()) = tokio::join!(a.ask("b", "", "x"), async {
@@ -344,7 +360,7 @@ async fn a_stop_answers_received_requests(network: Network) {
         while b.handler.kept.lock().unwrap().is_empty() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        tokio::join!(b.transport.stop(LIMIT), async {
+        tokio::join!(async { b.transport.stop(LIMIT).await.unwrap() }, async {
             tokio::time::sleep(Duration::from_millis(20)).await;
             let mut request = b.handler.kept.lock().unwrap().pop().unwrap();
             request.reply("late but in time").unwrap();
@@ -356,8 +372,8 @@ async fn a_stop_answers_received_requests(network: Network) {
 
 async fn a_second_stop_has_no_effect_and_nothing_works_after_it(network: Network) {
     let a = network.host("a").await;
-    a.transport.stop(LIMIT).await;
-    a.transport.stop(LIMIT).await;
+    a.transport.stop(LIMIT).await.unwrap();
+    a.transport.stop(LIMIT).await.unwrap();
     assert_eq!(a.ask("a", "", "").await.unwrap_err().kind(), ErrorKind::NotRunning);
     assert_eq!(a.transport.start().await.unwrap_err().kind(), ErrorKind::NotRunning);
 }
@@ -444,4 +460,62 @@ async fn requests_to_one_actor_keep_their_order_beside_large_ones(network: Netwo
     };
     tokio::time::timeout(LIMIT, all).await.in_time("all arrive");
     assert!(*b.handler.noted.lock().unwrap() == numbers, "in the order in which they were sent");
+}
+
+async fn one_way_requests_wait_for_room_and_hold_up_no_other_actor_and_no_call(network: Network) {
+    let (a, b) = (network.host("a").await, network.host("b").await);
+    a.transport.connect(&b.info()).await.unwrap();
+    // From another transport, and from the same one.
+    for sender in [&a, &b] {
+        let mut accepted = 0;
+        let error = loop {
+            match sender.tell("slow", "keep", accepted.to_string(), Duration::from_millis(20)).await {
+                Ok(()) => accepted += 1,
+                Err(error) => break error,
+            }
+            assert!(accepted < 10_000, "the sender is never held up");
+        };
+        let expected = (ErrorKind::Overloaded, Delivered::No, true);
+        assert_eq!((error.kind(), error.delivered(), error.is_retryable()), expected);
+        let others = async {
+            sender.tell("other", "note", "passed".into(), LIMIT).await.unwrap();
+            assert_eq!(sender.ask("b", "", "x").await.unwrap(), "b:x");
+            assert_eq!(b.handler.noted.lock().unwrap().pop().unwrap(), "passed");
+            let kept = std::mem::take(&mut *b.handler.kept.lock().unwrap());
+            let numbers = kept.iter().map(|request| String::from_utf8_lossy(request.payload()));
+            assert!(numbers.eq((0..accepted).map(|number| number.to_string())));
+        };
+        let (waiting, ()) = tokio::join!(biased; sender.tell("slow", "drop", String::new(), LIMIT), others);
+        waiting.unwrap();
+    }
+}
+
+async fn a_stop_delivers_the_one_way_requests_that_were_accepted(network: Network) {
+    let b = network.host("b").await;
+    // As from a static list: requests are sent before it is known whether the peer is a silo.
+    let mut info = b.info();
+    info.protocol_version = None;
+    for round in 1..=10 {
+        let client = network.host_at("client:1", None, TransportConfig::default()).await;
+        client.transport.connect(&info).await.unwrap();
+        // The handler need not have ended for that.
+        client.tell("1", "keep", "x".repeat(100_000), LIMIT).await.unwrap();
+        client.transport.stop(LIMIT).await.unwrap();
+        assert_eq!(b.handler.kept.lock().unwrap().len(), round);
+    }
+}
+
+async fn a_stop_counts_the_one_way_requests_that_it_could_not_deliver(network: Network) {
+    let a = network.host_at("a", None, impatient()).await;
+    let gone = network.host("b").await;
+    let info = gone.info();
+    gone.transport.stop(LIMIT).await.unwrap();
+    drop(gone);
+    let _ = a.transport.connect(&info).await;
+    for _ in 0..3 {
+        a.tell("1", "", String::new(), LIMIT).await.unwrap();
+    }
+    let error = a.transport.stop(Duration::ZERO).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Timeout);
+    assert!(error.message().contains(" 3 one-way requests "), "{error}");
 }

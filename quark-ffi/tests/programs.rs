@@ -99,6 +99,7 @@ programs! {
     monitoring_in_c: "quark-ffi/tests/c/monitoring.c", "cc", "c11";
     ownership_in_c: "quark-ffi/tests/c/ownership.c", "cc", "c11";
     parts_in_c: "quark-ffi/tests/c/parts.c", "cc", "c11";
+    one_way_in_c: "quark-ffi/tests/c/one_way.c", "cc", "c11";
     pressure_in_c: "quark-ffi/tests/c/pressure.c", "cc", "c11";
     stops_in_c: "quark-ffi/tests/c/stops.c", "cc", "c11";
     membership_and_transport_without_a_silo_in_c: "quark-ffi/tests/c/standalone.c", "cc", "c11";

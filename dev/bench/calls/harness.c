@@ -10,6 +10,8 @@ enum { IDS = 1000, MAX_BYTES = 65536 };
 /* The length of the warm-up, as a share of the measurement. */
 static const double WARM_UP = 0.25;
 
+bool is_one_way;
+
 static char ids[IDS][16];
 static uint8_t payload[MAX_BYTES];
 static size_t payload_size;
@@ -131,7 +133,8 @@ int main(int count, char **words) {
         fflush(stdout);
         while (getchar() != EOF) continue;
     } else {
-        require(count == 6, "the arguments are `serve`, or `ADDRESS SERVER_PID CALLERS BYTES SECONDS`");
+        is_one_way = count == 7 && strcmp(words[6], "notify") == 0;
+        require(count == 6 || is_one_way, "the arguments are `serve`, or `ADDRESS SERVER_PID CALLERS BYTES SECONDS [notify]`");
         const size_t callers = strtoul(words[3], NULL, 10);
         payload_size = strtoul(words[4], NULL, 10);
         require(callers >= 1 && callers <= MAX_CALLERS, "CALLERS is 1 to 256");

@@ -3,6 +3,8 @@
  *
  *     PROGRAM serve                                       prints its address, and ends when its input is closed
  *     PROGRAM ADDRESS SERVER_PID CALLERS BYTES SECONDS    prints the figures as a line of JSON
+ *
+ * With `notify` after SECONDS, Quark sends one-way requests instead.
  */
 #pragma once
 
@@ -36,6 +38,9 @@ void send_calls(const call_t *calls, size_t count);
 void receive_replies(void);
 
 /* The harness defines the rest. */
+
+/* True if a request counts as answered once it is accepted. The sender waits for room, so the rate is that of the handler. */
+extern bool is_one_way;
 
 /* Checks a reply, and lets its caller go on. Only the main thread may call it. */
 void replied(uint32_t caller, const uint8_t *payload, size_t size);

@@ -75,7 +75,12 @@ void connect_to(const char *address, size_t callers) {
 static void send_one(const call_t *call) {
     const quark_bytes_view_t payload = {call->payload, call->size};
     void *caller = (void *)(uintptr_t)call->caller;
-    if (loop == NULL) {
+    if (is_one_way) {
+        quark_error_t *error = NULL;
+        quark_client_notify(client, TYPE, call->id, METHOD, payload, 0, &error);
+        require_no(error);
+        replied(call->caller, call->payload, call->size);
+    } else if (loop == NULL) {
         quark_bytes_t *reply = NULL;
         quark_error_t *error = NULL;
         quark_client_call(client, TYPE, call->id, METHOD, payload, 0, &reply, &error);

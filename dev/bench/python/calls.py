@@ -5,6 +5,8 @@
 
 The module `calls_LIBRARY` has two asynchronous context managers. `serve()` yields an address, and `connect(address)`
 a function that takes the type, id, method and payload of a call, and returns an awaitable of the reply.
+With `notify` after SECONDS, Quark sends one-way requests instead. The sender waits for room, so the rate is that of
+the handler.
 """
 
 from __future__ import annotations
@@ -39,13 +41,14 @@ async def serve(library: ModuleType) -> None:
 
 async def make_calls(library: ModuleType, address: str, server: int, load: Load) -> Figures:
     payload, made = os.urandom(load.size), 0
-    async with library.connect(address) as call:
+    is_one_way = load.work == "notify"
+    async with (library.connect_one_way if is_one_way else library.connect)(address) as call:
 
         async def echo() -> None:
             nonlocal made
             made += 1
             reply = await call("Counter", IDS[made % len(IDS)], "increment", payload)
-            check(reply == payload, "a reply differs from its request")
+            check(is_one_way or reply == payload, "a reply differs from its request")
 
         # The first call connects, which is not to be counted.
         await echo()
@@ -55,14 +58,14 @@ async def make_calls(library: ModuleType, address: str, server: int, load: Load)
 
 
 def main(words: list[str]) -> None:
-    if words[1:] != ["serve"] and len(words) != 6:
+    if words[1:] != ["serve"] and len(words) != 6 and words[6:] != ["notify"]:
         sys.exit(__doc__)
     library = importlib.import_module(f"calls_{words[0]}")
     if words[1] == "serve":
         uvloop.run(serve(library))
     else:
-        address, server, callers, size, seconds = words[1:]
-        load = Load("call", int(callers), int(size), float(seconds))
+        address, server, callers, size, seconds = words[1:6]
+        load = Load("notify" if words[6:] else "call", int(callers), int(size), float(seconds))
         print(json.dumps(uvloop.run(make_calls(library, address, int(server), load))))
 
 

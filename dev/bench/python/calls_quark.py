@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 import quark
@@ -23,3 +23,9 @@ async def serve() -> AsyncIterator[str]:
 async def connect(address: str) -> AsyncIterator[Call]:
     async with quark.Client(membership=f"static://server@{address}") as client:
         yield client.call
+
+
+@asynccontextmanager
+async def connect_one_way(address: str) -> AsyncIterator[Callable[[str, str, str, bytes], Awaitable[None]]]:
+    async with quark.Client(membership=f"static://server@{address}") as client:
+        yield client.notify

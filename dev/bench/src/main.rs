@@ -52,7 +52,7 @@ async fn serve(store: &str) -> Result<()> {
         view.silo("silo").and_then(|info| info.labels.get("quark.gossip")).ok_or("no address of gossip")?;
     println!("ready {GOSSIP}?seed={seed}");
     tokio::task::spawn_blocking(|| std::io::copy(&mut std::io::stdin(), &mut std::io::sink())).await??;
-    silo.stop(Duration::from_secs(1)).await;
+    silo.stop(Duration::from_secs(1)).await?;
     Ok(())
 }
 

@@ -100,7 +100,7 @@ impl Subject {
             Operation::Delete => self.room().end(true).await?,
             Operation::Move => {
                 let owner = self.silos.remove(self.owner());
-                owner.stop(Duration::from_secs(10)).await;
+                owner.stop(Duration::from_secs(10)).await?;
                 self.room().fill(0).await?;
                 let took = began.elapsed();
                 self.add_silo(owner.id().as_str()).await?;

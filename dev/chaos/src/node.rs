@@ -85,11 +85,12 @@ impl Node {
         }
     }
 
+    /// The log has the error of a stop, and the rules judge what was lost.
     pub(crate) async fn stop(&self) {
-        match self {
+        let _ = match self {
             Self::Silo(silo) => silo.stop(DRAIN).await,
             Self::Client(client) => client.stop(DRAIN).await,
-        }
+        };
     }
 }
 

@@ -78,7 +78,7 @@ pub(crate) async fn run(minutes: u64, rate: u32) -> Result<()> {
         until(Duration::from_secs(60), async || Ok((server.sql(stored)? == count.to_string()).then_some(())))
             .await?;
     all.ok_or_else(|| format!("the receivers have not stored {count} messages"))?;
-    silo.stop(Duration::from_secs(10)).await;
+    let _ = silo.stop(Duration::from_secs(10)).await;
 
     let quarter = |time: f64| ((4.0 * time / lasting.as_secs_f64()) as usize).min(3);
     let (mut largest, mut latencies) = ([0.0_f64; 4], [const { Vec::new() }; 4]);

@@ -70,7 +70,7 @@ async fn course(programs: &[(&str, &str, &[&str])], url: Option<&str>) -> Result
     let receipts = teller.close().await;
     let orders = shopper.close().await?;
     let (books, half_done) = (final_books(&client).await?, half_done(&client, &orders).await?);
-    client.stop(Duration::from_secs(2)).await;
+    client.stop(Duration::from_secs(2)).await?;
     silos.iter_mut().for_each(SiloProcess::dismiss);
     screen.heading(&format!(
         "The books, after {:.1} s and {} kills",

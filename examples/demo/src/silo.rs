@@ -75,6 +75,6 @@ pub(crate) async fn run(id: &str, url: &str, cluster: &str, storage: &str) -> Re
     let gossip = silo.view().silo(id).and_then(|info| info.labels.get("quark.gossip").cloned());
     println!("ready {}", gossip.unwrap_or_default());
     tokio::task::spawn_blocking(|| std::io::copy(&mut std::io::stdin(), &mut std::io::sink())).await??;
-    silo.stop(Duration::from_secs(5)).await;
+    silo.stop(Duration::from_secs(5)).await?;
     Ok(())
 }

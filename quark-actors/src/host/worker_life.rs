@@ -151,18 +151,19 @@ impl WorkerLife {
                 while !(threads.are_all_given_up() && running_tasks(silo.caller()).is_empty()) {
                     tokio::time::sleep(LOOK).await;
                 }
-                silo.stop(drain.min(SHORT_DRAIN)).await;
+                silo.stop(drain.min(SHORT_DRAIN)).await
             };
-            tokio::select! {
+            let stopped = tokio::select! {
                 biased;
-                () = silo.stop(drain) => {}
-                () = shortened => {}
-            }
+                stopped = silo.stop(drain) => stopped,
+                stopped = shortened => stopped,
+            };
             if threads.outlive_a_task() {
                 host::kill_descendants();
             }
             // Not left to the caller, whose thread may hang in a task of an event loop.
             let mut state = shared.state();
+            state.failure = state.failure.take().or(stopped.err());
             (state.deadline, state.serving, state.stopping) = (Some(Instant::now() + LAST_WAIT), None, None);
         }
     }

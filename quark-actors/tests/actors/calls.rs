@@ -134,7 +134,7 @@ async fn concurrent_turns_lose_no_update() {
     totals.sort_unstable();
     assert_eq!(totals, (1..=40).collect::<Vec<_>>());
     assert_eq!(seen.activated.load(Ordering::Relaxed), 1);
-    silo.stop(LIMIT).await;
+    silo.stop(LIMIT).await.unwrap();
     assert_eq!(*seen.ended.lock().unwrap(), [EndReason::Stopped]);
 }
 

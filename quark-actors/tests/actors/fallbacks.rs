@@ -70,7 +70,7 @@ async fn the_last_silo_of_a_type_stops_at_once_and_a_call_with_a_key_waits_for_t
     let deposit = |key| gateway.call(("Account", "ann"), "deposit", "[5]").idempotency_key(key).timeout(LONG);
     assert_eq!(deposit("first").await.unwrap(), "5");
     let began = Instant::now();
-    bank.stop(LONG).await;
+    bank.stop(LONG).await.unwrap();
     assert!(began.elapsed() < LONG / 2, "the stop has waited for a hand-over");
     sleep(Duration::from_secs(1)).await;
 
@@ -91,7 +91,7 @@ async fn a_question_about_a_job_waits_for_the_next_worker() {
     let (gateway, bank) = (shop.gateway().await, shop.bank().await);
     let job = jobs::start(&gateway, Letter::task("double", (21,))).await.unwrap();
     assert_eq!(job.result::<u64>(None).await.unwrap(), 42);
-    bank.stop(LONG).await;
+    bank.stop(LONG).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     let (status, _bank) = tokio::join!(job.status(), async {
         sleep(Duration::from_secs(5)).await;

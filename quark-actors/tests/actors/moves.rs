@@ -101,7 +101,7 @@ async fn a_turn_that_outlasts_the_drain_costs_only_itself() {
     let endless = Counter::at(&stays, "ann").timeout(Duration::from_secs(100));
     let endless = tokio::spawn(async move { endless.add(90_000, Duration::ZERO).await });
     sleep(Duration::from_secs(1)).await;
-    leaves.stop(Duration::from_secs(5)).await;
+    leaves.stop(Duration::from_secs(5)).await.unwrap();
     assert!(endless.await.unwrap().is_err());
     ledger.end_of_a_cancelled_turn("ann");
     assert_eq!(Counter::at(&stays, "ann").add(0, Duration::ZERO).await.unwrap(), 2);
@@ -114,7 +114,7 @@ async fn the_last_silo_hands_over_to_one_that_joined_a_moment_ago() {
     let a = start("a", "last?lag_ms=100000000", &network, &ledger).await;
     assert_eq!(Counter::at(&a, "ann").add(0, Duration::ZERO).await.unwrap(), 1);
     let b = start("b", "last?lag_ms=100000000", &network, &ledger).await;
-    a.stop(Duration::from_secs(20)).await;
+    a.stop(Duration::from_secs(20)).await.unwrap();
     assert_eq!(
         Counter::at(&b, "ann").timeout(Duration::from_secs(60)).add(0, Duration::ZERO).await.unwrap(),
         2
@@ -163,7 +163,10 @@ async fn most_silos_of_a_large_cluster_stop_at_once_without_a_loss() {
     };
     sleep(PAUSE).await;
     add_to_all(1).await;
-    join_all(silos[2..].iter().map(|silo| silo.stop(Duration::from_secs(5)))).await;
+    join_all(silos[2..].iter().map(|silo| silo.stop(Duration::from_secs(5))))
+        .await
+        .into_iter()
+        .for_each(Result::unwrap);
     add_to_all(2).await;
 }
 
@@ -183,7 +186,7 @@ async fn a_silo_that_stops_does_not_keep_states_waiting_behind_silent_silos() {
     for silo in &silent {
         network.cut("stops", silo.id().as_str());
     }
-    stops.stop(Duration::from_millis(100)).await;
+    stops.stop(Duration::from_millis(100)).await.unwrap();
     assert_eq!(counter.add(0, Duration::ZERO).await.unwrap(), 2);
 }
 
@@ -201,7 +204,7 @@ async fn a_caller_that_does_not_know_of_a_leave_does_not_wait_for_the_last_turn(
     let turn = counter(long);
     let turn = tokio::spawn(async move { turn.add(10_000, Duration::ZERO).await });
     sleep(Duration::from_secs(1)).await;
-    let stop = tokio::spawn(async move { b.stop(Duration::from_secs(20)).await });
+    let stop = tokio::spawn(async move { b.stop(Duration::from_secs(20)).await.unwrap() });
     sleep(Duration::from_secs(1)).await;
     assert_eq!(counter(short).add(0, Duration::ZERO).await.unwrap(), 2);
     assert!(!turn.is_finished() && !stop.is_finished());
@@ -270,7 +273,7 @@ async fn states_that_exceed_the_payload_limit_together_move_in_several_messages(
     let too_large = Note::at(&a, "0").grow(60_000).await.unwrap_err();
     assert_eq!(too_large.kind(), ErrorKind::PayloadTooLarge, "this state could never move");
     let b = start("b").await.unwrap();
-    a.stop(Duration::from_secs(20)).await;
+    a.stop(Duration::from_secs(20)).await.unwrap();
     for (id, bytes) in sizes {
         assert_eq!(Note::at(&b, id.to_string()).grow(0).await.unwrap(), bytes);
     }
@@ -299,9 +302,9 @@ async fn live(seed: u64, lag_ms: u64, changes_weights: bool) -> Duration {
                 silos.insert(one, start(one, &cluster, &network, &ledger).await);
             }
             1 if silos.len() > 1 => {
-                let leaves = silos
-                    .remove(one)
-                    .map(|silo| (one, tokio::spawn(async move { silo.stop(Duration::from_secs(20)).await })));
+                let leaves = silos.remove(one).map(|silo| {
+                    (one, tokio::spawn(async move { silo.stop(Duration::from_secs(20)).await.unwrap() }))
+                });
                 stops.extend(leaves);
             }
             change @ 2..5 if changes_weights && silos.contains_key(one) => {

@@ -105,7 +105,7 @@ async fn a_type_that_saves_later_merges_its_changes_into_one_write() {
     assert_eq!((store.writes.load(Ordering::Relaxed), store.lines().await.len()), (1, 3));
     log.add("d".to_owned()).await.unwrap();
     assert_eq!(store.lines().await.len(), 3);
-    silo.stop(LIMIT).await;
+    silo.stop(LIMIT).await.unwrap();
     assert_eq!(store.lines().await, ["a", "b", "c", "d"], "the end of an actor stores its state");
 }
 
@@ -118,7 +118,7 @@ async fn a_stop_waits_for_a_running_late_save_and_repeats_it_if_it_fails() {
         Log::at(&silo, "1").add("a".to_owned()).await.unwrap();
         tokio::time::sleep(Duration::from_secs(11)).await;
         assert_eq!((store.writes.load(Ordering::Relaxed), store.lines().await.len()), (1, 0));
-        silo.stop(LIMIT).await;
+        silo.stop(LIMIT).await.unwrap();
         assert_eq!(store.lines().await, ["a"], "fails: {fails}");
     }
 }
@@ -261,14 +261,14 @@ async fn a_state_of_another_schema_is_upgraded_or_left_alone() {
     let options = |schema| Options { store: Some(store.clone()), schema, ..Options::default() };
     let silo = start("a", "upgrade", options(1)).await;
     Log::at(&silo, "1").add("a".to_owned()).await.unwrap();
-    silo.stop(LIMIT).await;
+    silo.stop(LIMIT).await.unwrap();
     let silo = Silo::builder("a").membership("memory://saves-upgraded".parse().unwrap());
     let silo = silo.actor_with(options(3), |_| TitledLog).start().await.unwrap();
     let log = TitledLog::at(&silo, "1");
     assert_eq!(log.title().await.unwrap(), "old");
     assert_eq!(log.add("b".to_owned()).await.unwrap(), "old: a b");
     assert_eq!(log.title().await.unwrap(), "old");
-    silo.stop(LIMIT).await;
+    silo.stop(LIMIT).await.unwrap();
     let silo = start("a", "upgrade", options(1)).await;
     let refused = Log::at(&silo, "1").all().await.unwrap_err();
     assert!(refused.message().contains("has the schema 3, the type has 1, and `upgrade`"), "{refused}");
@@ -302,7 +302,7 @@ async fn an_earlier_release_of_a_program_keeps_the_fields_of_a_later_one() {
     let builder = || Silo::builder("a").membership("memory://saves-releases".parse().unwrap());
     let later = builder().actor_with(options(), |_| DatedLog).start().await.unwrap();
     DatedLog::at(&later, "1").set(2026).await.unwrap();
-    later.stop(LIMIT).await;
+    later.stop(LIMIT).await.unwrap();
 
     let earlier = builder().actor_with(options(), |_| TitledLog).start().await.unwrap();
     let writes = store.writes.load(Ordering::Relaxed);
@@ -310,7 +310,7 @@ async fn an_earlier_release_of_a_program_keeps_the_fields_of_a_later_one() {
     assert_eq!(TitledLog::at(&earlier, "1").length().await.unwrap(), 0);
     assert_eq!(store.writes.load(Ordering::Relaxed), writes, "a turn that only reads writes nothing");
     TitledLog::at(&earlier, "1").add("a".to_owned()).await.unwrap();
-    earlier.stop(LIMIT).await;
+    earlier.stop(LIMIT).await.unwrap();
 
     let later = builder().actor_with(options(), |_| DatedLog).start().await.unwrap();
     assert_eq!(DatedLog::at(&later, "1").date().await.unwrap(), 2026);

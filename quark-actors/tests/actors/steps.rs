@@ -207,7 +207,7 @@ async fn a_job_goes_on_where_it_was_through_waits_and_a_deploy() {
         let first = world.silo("a").await;
         messages::enqueue(&first, Order::to("7").fulfil()).await.unwrap();
         world.pass(&first, DAY).await;
-        first.stop(Duration::from_secs(5)).await;
+        first.stop(Duration::from_secs(5)).await.unwrap();
 
         let second = world.silo("b").await;
         world.pass(&second, DAY).await;

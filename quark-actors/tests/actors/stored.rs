@@ -119,7 +119,7 @@ async fn the_loser_of_a_conflict_forwards_to_the_winner_until_the_view_changes_o
     sleep(Duration::from_secs(6)).await;
     assert_eq!(log.all().await.unwrap(), [2]);
     lose().await;
-    b.stop(Duration::ZERO).await;
+    b.stop(Duration::ZERO).await.unwrap();
     assert_eq!(log.timeout(Duration::from_secs(1)).all().await.unwrap(), [2]);
 }
 
@@ -282,11 +282,9 @@ async fn live(seed: u64) -> usize {
             4 => network.reset(one, other),
             5 => network.stall(one, other, Duration::from_millis(random.u64(0..2_000))),
             6 => drop(silos.remove(one)),
-            7 => stops.extend(
-                silos
-                    .remove(one)
-                    .map(|silo| (one, tokio::spawn(async move { silo.stop(Duration::from_secs(2)).await }))),
-            ),
+            7 => stops.extend(silos.remove(one).map(|silo| {
+                (one, tokio::spawn(async move { silo.stop(Duration::from_secs(2)).await.unwrap() }))
+            })),
             8..14
                 if !silos.contains_key(one)
                     && stops.iter().all(|(id, stop)| *id != one || stop.is_finished()) =>

@@ -226,7 +226,7 @@ impl Cluster {
             run.report(Event::Split { is_unnoticed: false });
         }
         let stop = tokio::spawn(async move {
-            silo.stop(drain).await;
+            let _ = silo.stop(drain).await;
             run.report(Event::Gone { silo: id, is_clean: drain == DRAIN });
         });
         self.stopping.insert(name, (gate, stop));

@@ -40,7 +40,7 @@ async fn visit(server: &Postgres) -> u64 {
         .listen("127.0.0.1:0".parse().unwrap());
     let silo = silo.start().await.unwrap();
     let incarnation = silo.view().silo("web 1").unwrap().incarnation;
-    silo.stop(Duration::from_secs(30)).await;
+    silo.stop(Duration::from_secs(30)).await.unwrap();
     incarnation
 }
 

@@ -254,7 +254,7 @@ async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator(
     }
     let silo = silo("a", &url).await.unwrap();
     assert_eq!(Counter::at(&silo, "ann").add().await, Ok(1));
-    silo.stop(LIMIT).await;
+    silo.stop(LIMIT).await.unwrap();
 
     // A password that expires is asked for anew.
     let (asked, mut options) = (Arc::new(AtomicUsize::new(0)), StoreOptions::default());
@@ -305,7 +305,7 @@ async fn many_silos_start_at_once_on_an_empty_database_behind_pgbouncer() {
     });
     join_all(calls).await;
     assert_eq!(server.sql("SELECT sum(state::int8) FROM quark.states").unwrap(), (3 * count).to_string());
-    join_all(silos.iter().map(|silo| silo.stop(LIMIT))).await;
+    join_all(silos.iter().map(|silo| silo.stop(LIMIT))).await.into_iter().for_each(Result::unwrap);
 }
 
 #[tokio::test]
@@ -318,7 +318,7 @@ async fn readers_create_nothing_and_the_view_survives_any_state() {
     assert_eq!(server.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'quark'").unwrap(), "0");
     let first = silo("a", &server.url()).await.unwrap();
     until("the client sees the first silo", async || client.view().silos().count() == 1).await;
-    first.stop(LIMIT).await;
+    first.stop(LIMIT).await.unwrap();
 
     let nested = "[".repeat(500_000).into_bytes();
     let states = [

@@ -166,7 +166,7 @@ async fn a_connection_has_one_statement_under_way_and_work_that_waits_shares_sta
     // With this default, a write is three statements.
     let server = Postgres::start("default_transaction_isolation = 'serializable'").unwrap();
     let relay = Relay::before(&server).await;
-    silo("a", &relay.url).await.unwrap().stop(LIMIT).await;
+    silo("a", &relay.url).await.unwrap().stop(LIMIT).await.unwrap();
     let (store, record) = with_ann(&relay.url).await;
     let commits = store.commits().unwrap();
     let (items, queues) = (commits.items().unwrap(), commits.queues().unwrap());

@@ -132,7 +132,7 @@ async fn tables_that_a_publication_would_take_in_are_left_to_the_administrator()
     assert_eq!(server.sql("SELECT to_regnamespace('quark')").unwrap(), "");
 
     server.sql(&postgres_schema()).unwrap();
-    silo("a", &server.url()).await.unwrap().stop(crate::postgres::LIMIT).await;
+    silo("a", &server.url()).await.unwrap().stop(crate::postgres::LIMIT).await.unwrap();
     stored(&*store(&server.url()), vec![newcomer("ann")]).await;
 }
 

@@ -7,7 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::metrics::{Ending, Histogram, HistogramSlot, OperationName};
-use crate::requests::handler_limits::{HandlerCapacity, HandlerLoad, LoadShare, Overload};
+use crate::requests::credit::Credit;
+use crate::requests::handler_limits::{
+    HandlerCapacity, HandlerLoad, LoadShare, Overload, Permit, PermitCounter,
+};
 use crate::telemetry::SiloMetrics;
 use crate::telemetry::hot_actors::ActorName;
 use crate::telemetry::spans::{self, Span, SpanKind};
@@ -18,6 +21,9 @@ use crate::types::names::INTERNAL_PREFIX;
 /// The requests of one handler. Admitting and running them write to different cache lines, to avoid false sharing.
 pub(crate) struct HandlerActivity {
     load: HandlerLoad,
+    /// The requests with credit, which are not part of the load, and those of them that have not started.
+    one_way: PermitCounter,
+    waiting_one_way: PermitCounter,
     metrics: Arc<SiloMetrics>,
     started: Box<StartedRequests>,
 }
@@ -33,12 +39,22 @@ struct StartedRequests {
 impl HandlerActivity {
     #[inline]
     pub(crate) fn new(metrics: Arc<SiloMetrics>) -> Self {
-        Self { load: HandlerLoad::default(), started: Box::default(), metrics }
+        Self {
+            load: HandlerLoad::default(),
+            one_way: Arc::default(),
+            waiting_one_way: Arc::default(),
+            started: Box::default(),
+            metrics,
+        }
     }
 
     /// Returns the number of unanswered requests.
     pub(crate) fn requests(&self) -> usize {
-        self.load.requests()
+        self.load.requests() + self.one_way.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn waiting_one_way(&self) -> usize {
+        self.waiting_one_way.load(Ordering::Acquire)
     }
 
     /// Returns the number of requests that have started and not ended.
@@ -75,19 +91,29 @@ struct AdmissionDetails {
     /// The request holds no turn, so its duration does not make its actor busy.
     is_interleaved: bool,
     span: Option<Box<dyn Span>>,
+    /// Of a one-way request: its places in the two counts of its handler, and its credit.
+    _one_way: Option<Permit>,
+    waiting: Option<Permit>,
+    credit: Option<Credit>,
 }
 
 impl Admission {
+    /// A request with credit is always admitted.
+    ///
     /// # Errors
     /// The limit that the request would exceed.
     #[inline]
     pub(crate) fn new(
         activity: &Arc<HandlerActivity>,
         request: &Envelope,
+        credit: Option<Credit>,
         capacity: HandlerCapacity,
         now: Instant,
     ) -> Result<Self, Overload> {
-        let share = activity.load.add(request.payload.len(), capacity)?;
+        let share = match credit {
+            Some(_) => LoadShare::default(),
+            None => activity.load.add(request.payload.len(), capacity)?,
+        };
         let metrics = &activity.metrics;
         let is_measured = !request.method_name.starts_with(INTERNAL_PREFIX);
         let method = is_measured.then(|| metrics.served.slot_for(&request.actor_type, &request.method_name));
@@ -95,16 +121,19 @@ impl Admission {
             .then(|| (request.actor_type.clone(), request.method_name.clone()));
         let actor = (is_measured && metrics.hot_actors.is_counting())
             .then(|| (request.actor_type.clone(), request.actor_id.clone()));
-        let has_details = names.is_some() || actor.is_some();
-        Ok(Self {
-            share,
-            arrived: now,
-            has_started: false,
-            method,
-            details: has_details
-                .then(|| Box::new(AdmissionDetails { names, actor, ..AdmissionDetails::default() })),
-            activity: activity.clone(),
-        })
+        let details = (names.is_some() || actor.is_some() || credit.is_some()).then(|| {
+            let count = |counter| credit.as_ref().and_then(|_| Permit::take(counter, 1, usize::MAX));
+            let (one_way, waiting) = (count(&activity.one_way), count(&activity.waiting_one_way));
+            Box::new(AdmissionDetails {
+                names,
+                actor,
+                _one_way: one_way,
+                waiting,
+                credit,
+                ..AdmissionDetails::default()
+            })
+        });
+        Ok(Self { share, arrived: now, has_started: false, method, details, activity: activity.clone() })
     }
 
     /// Begins the span of the request, if the program has set a tracer.
@@ -126,7 +155,7 @@ impl Admission {
         self.has_started = true;
         self.activity.started.waits.record(self.since_arrival(now));
         if let Some(details) = &mut self.details {
-            details.started = Some(now);
+            (details.started, details.waiting) = (Some(now), None);
         }
     }
 
@@ -151,10 +180,8 @@ impl Admission {
         self.method = None;
     }
 
-    /// Like [`undo`](Self::undo), but keeps the share of the handler's capacity until it is dropped.
-    pub(crate) fn unmeasured(mut self) -> Self {
-        self.method = None;
-        self
+    pub(crate) fn take_credit(&mut self) -> Option<Credit> {
+        self.details.as_mut()?.credit.take()
     }
 
     pub(crate) fn since_arrival(&self, now: Instant) -> Duration {

@@ -14,7 +14,7 @@ pub(crate) struct HandlerLoad(AtomicU64);
 const BYTE_COUNT_BITS: u32 = 39;
 
 /// One request's share of a handler's load.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct LoadShare(u64);
 
 impl HandlerLoad {

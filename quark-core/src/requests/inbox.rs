@@ -77,6 +77,16 @@ impl Inbox {
         self.handlers.load().as_ref().map_or(0, count)
     }
 
+    /// Returns the number of one-way requests that wait for their handlers.
+    pub(crate) fn waiting_one_way(&self) -> usize {
+        let handlers = self.handlers.load();
+        handlers
+            .iter()
+            .flat_map(|handlers| handlers.all())
+            .map(|entry| entry.activity.waiting_one_way())
+            .sum()
+    }
+
     /// Returns the handler's description of an actor.
     pub(crate) fn describe_actor(&self, actor_type: &str, actor_id: &str) -> Option<String> {
         self.handlers.load().as_ref()?.of(actor_type)?.handler.describe_actor(actor_id)
@@ -145,11 +155,12 @@ impl Inbox {
         request: &mut Request,
         now: Instant,
     ) -> Result<&'a HandlerEntry, Error> {
+        let credit = request.take_credit();
         let actor_type = request.actor_type();
         let entry = handlers.for_request(request.envelope())?;
         let capacity = self.capacity.for_type(actor_type);
-        let admission =
-            Admission::new(&entry.activity, request.envelope(), capacity, now).map_err(|overload| {
+        let admission = Admission::new(&entry.activity, request.envelope(), credit, capacity, now).map_err(
+            |overload| {
                 let has = match overload {
                     Overload::Requests => format!("{} requests", self.capacity.requests),
                     Overload::Bytes => format!("payloads of up to {} bytes", self.capacity.bytes),
@@ -158,7 +169,8 @@ impl Inbox {
                     ErrorKind::Overloaded,
                     format!("the handler of actor type {actor_type:?} has {has} already"),
                 )
-            })?;
+            },
+        )?;
         request.set_admission(admission, &*entry.handler);
         request.settle_shapes(entry.reads_shapes);
         request.accept_parts(&self.parts);

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod answers_in_parts;
 pub(crate) mod async_handler;
 pub(crate) mod call_chain;
+pub(crate) mod credit;
 pub(crate) mod early_answer;
 pub(crate) mod fallback;
 pub(crate) mod handler;

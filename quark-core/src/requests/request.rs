@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::requests::admission::Admission;
 use crate::requests::answers_in_parts::{PartSender, PartsTable};
 use crate::requests::call_chain::{MethodRun, Turn};
+use crate::requests::credit::Credit;
 use crate::requests::early_answer::EarlyAnswer;
 use crate::requests::handler::Handler;
 use crate::requests::responder::{FailureReporter, ReplyRoute, Responder, dropped_error};
@@ -34,8 +35,7 @@ pub struct Request(Box<RequestState>);
 /// Boxed, because a request is moved a dozen times on the way to its handler.
 struct RequestState {
     envelope: Box<Envelope>,
-    /// The caller, if another silo forwarded the request.
-    origin: Option<Box<SiloId>>,
+    extras: Option<Box<Extras>>,
     deadline: Instant,
     reply_route: ReplyRoute,
     /// True if the caller waits for a response.
@@ -58,6 +58,15 @@ struct RequestState {
     admission: Option<Admission>,
 }
 
+/// What most requests lack.
+#[derive(Default)]
+struct Extras {
+    /// The caller, if another silo forwarded the request.
+    origin: Option<SiloId>,
+    /// Of a one-way request, until its admission takes it.
+    credit: Option<Credit>,
+}
+
 // 120 bytes is the largest block that glibc frees without merging it with its neighbours.
 const _: () = assert!(size_of::<RequestState>() <= 120);
 
@@ -72,7 +81,7 @@ impl Request {
     ) -> Self {
         Self(Box::new(RequestState {
             envelope,
-            origin: None,
+            extras: None,
             deadline,
             reply_route,
             awaited,
@@ -89,8 +98,26 @@ impl Request {
 
     /// Sets the caller of a forwarded request.
     pub(crate) fn with_origin(mut self, origin: SiloId) -> Self {
-        self.0.origin = Some(Box::new(origin));
+        self.0.extras.get_or_insert_default().origin = Some(origin);
         self
+    }
+
+    fn origin(&self) -> Option<&SiloId> {
+        self.0.extras.as_ref()?.origin.as_ref()
+    }
+
+    /// Adds the credit of a one-way request, which returns to its sender when the request ends.
+    pub(crate) fn with_credit(mut self, credit: Option<Credit>) -> Self {
+        if credit.is_some() {
+            self.0.extras.get_or_insert_default().credit = credit;
+        }
+        self
+    }
+
+    #[inline]
+    pub(crate) fn take_credit(&mut self) -> Option<Credit> {
+        let own = self.0.extras.as_mut().and_then(|extras| extras.credit.take());
+        own.or_else(|| self.0.admission.as_mut()?.take_credit())
     }
 
     /// Keeps a shape from whichever of handler and caller does not read it.
@@ -166,8 +193,8 @@ impl Request {
     pub(crate) fn stand_in(&mut self, receive: Box<dyn FnOnce(Result<Bytes>) + Send>) -> Self {
         let route = StandIn::before(self.0.reply_route.clone(), receive);
         let mut copy = Self::new(Envelope::clone(&self.0.envelope).into(), self.0.deadline, route, true);
-        (copy.0.origin, copy.0.method_run) = (self.0.origin.clone(), self.0.method_run.take());
-        copy
+        copy.0.method_run = self.0.method_run.take();
+        self.origin().cloned().into_iter().fold(copy, Self::with_origin)
     }
 
     /// Returns the silo that forwarded the request, if any.
@@ -262,7 +289,7 @@ impl Request {
     /// Returns the silo or client that made the request.
     #[must_use]
     pub fn caller(&self) -> &SiloId {
-        self.0.origin.as_deref().unwrap_or_else(|| self.0.reply_route.sink.silo())
+        self.origin().unwrap_or_else(|| self.0.reply_route.sink.silo())
     }
 
     /// Returns the router of the silo that has received the request.
@@ -517,6 +544,7 @@ impl Request {
             if let Some(admission) = self.0.admission.take() {
                 admission.end(result.as_ref().err());
             }
+            drop(self.take_credit());
             return Ok(());
         }
         match self.take_responder() {

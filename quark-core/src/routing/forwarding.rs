@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::requests::admission::Admission;
+use crate::requests::credit::Credit;
 use crate::requests::request::Request;
 use crate::requests::responder::Responder;
 use crate::transport::{Dispatch, Engine, Peer, Recipient};
-use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 use crate::types::names::SiloId;
@@ -24,8 +23,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const QUICK_HOPS: u32 = 2;
 /// Ends the way of a request that every silo gives back, after about five seconds.
 const MAX_HOPS: u32 = 100;
-/// The limit for held requests that count against no handler's capacity, in bytes.
-const MAX_UNADMITTED_BYTES: usize = 64 << 20;
 
 /// Splits a request into the envelope for the next silo and the right to respond.
 fn next_hop(request: Request, view_version: u64) -> (Box<Envelope>, Option<Responder>) {
@@ -102,21 +99,14 @@ struct Held {
     forwards: Vec<Forward>,
     /// True while the task for retries runs. All requests are held meanwhile, so that none overtakes another.
     is_retrying: bool,
-    unadmitted_bytes: usize,
 }
 
 struct Forward {
     envelope: Box<Envelope>,
     deadline: Instant,
     chosen: Option<SiloId>,
-    /// Kept until the request has left, so that the handler's capacity limits the held requests.
-    admission: Option<Admission>,
-}
-
-impl Forward {
-    fn unadmitted_bytes(&self) -> usize {
-        if self.admission.is_some() { 0 } else { size_of::<Envelope>() + self.envelope.max_encoded_len() }
-    }
+    /// Limits the held requests. Without it, the request is only a hint, and is not held.
+    credit: Option<Credit>,
 }
 
 impl OneWayForwards {
@@ -140,14 +130,12 @@ impl OneWayForwards {
             let message = format!("no silo kept the request, which was passed on {hops} times");
             return self.engine.refuse(request, Error::new(ErrorKind::NotOwner, message));
         }
-        // The sender's deadline was for the way to the first silo. The request may have waited there for any time.
-        let renewed = Instant::now() + self.engine.config().default_timeout.min(MAX_TIMEOUT);
-        let deadline = request.deadline().max(renewed);
-        let admission = request.take_admission().map(Admission::unmeasured);
-        let forward = Forward { envelope: next_hop(request, view_version).0, deadline, chosen, admission };
+        let (deadline, credit) = (request.deadline(), request.take_credit());
+        request.withdraw();
+        let forward = Forward { envelope: next_hop(request, view_version).0, deadline, chosen, credit };
         let may_go = hops < QUICK_HOPS && self.is_empty();
         let left = if may_go { self.attempt(forward, false, &mut Vec::new()) } else { Some(forward) };
-        if let Some(forward) = left {
+        if let Some(forward) = left.filter(|forward| forward.credit.is_some()) {
             self.hold(forward);
         }
     }
@@ -159,22 +147,19 @@ impl OneWayForwards {
             return None;
         };
         match owners.next_owner(&forward.envelope, forward.chosen.as_ref()) {
-            Ok(Some(peer)) if forward.deadline <= Instant::now() => {
-                self.engine.refuse_one_way(&forward.envelope, &queue_is_full(&peer));
-            }
             Ok(Some(peer)) if full.iter().any(|full| Arc::ptr_eq(full, &peer)) => return Some(forward),
             Ok(Some(peer)) => {
-                let dispatch = Dispatch::new(forward.envelope, forward.deadline, None);
-                if let Err(Dispatch { envelope, .. }) = self.engine.try_send(&peer, dispatch) {
+                let dispatch = Dispatch::one_way(forward.envelope, forward.deadline, forward.credit);
+                if let Err(Dispatch { envelope, credit, .. }) = self.engine.try_send(&peer, dispatch) {
                     full.push(peer);
-                    return Some(Forward { envelope, ..forward });
+                    return Some(Forward { envelope, credit, ..forward });
                 }
             }
             // The handler has just given the request back: it knows more than the view, or the view has changed again.
             Ok(None) if !has_paused => return Some(forward),
             Ok(None) => {
-                drop(forward.admission);
-                owners.admit(self.engine.calls().request_to_self(forward.envelope, forward.deadline, None));
+                let request = self.engine.calls().request_to_self(forward.envelope, forward.deadline, None);
+                owners.admit(request.with_credit(forward.credit));
             }
             Err(error) => self.engine.refuse_one_way(&forward.envelope, &error),
         }
@@ -183,13 +168,6 @@ impl OneWayForwards {
 
     fn hold(self: &Arc<Self>, forward: Forward) {
         let mut held = self.lock();
-        let bytes = forward.unadmitted_bytes();
-        if bytes > 0 && held.unadmitted_bytes >= MAX_UNADMITTED_BYTES {
-            drop(held);
-            let error = Error::new(ErrorKind::Overloaded, "too many one-way requests wait to be forwarded");
-            return self.engine.refuse_one_way(&forward.envelope, &error);
-        }
-        held.unadmitted_bytes += bytes;
         held.forwards.push(forward);
         let was_retrying = std::mem::replace(&mut held.is_retrying, true);
         drop(held);
@@ -216,8 +194,7 @@ impl OneWayForwards {
         let mut held = self.lock();
         left.append(&mut held.forwards);
         let is_retrying = !left.is_empty();
-        let unadmitted_bytes = left.iter().map(Forward::unadmitted_bytes).sum();
-        *held = Held { forwards: left, is_retrying, unadmitted_bytes };
+        *held = Held { forwards: left, is_retrying };
         drop(held);
         if !self.engine.is_running() {
             self.close();

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::{Notify, oneshot};
 
+use crate::requests::credit::Credit;
 use crate::requests::handler_limits::{HandlerCapacity, HandlerLoad};
 use crate::requests::request::Request;
 use crate::types::error::Result;
@@ -52,11 +53,13 @@ impl HeldRequests {
     /// Adds a request to the queue.
     ///
     /// # Errors
-    /// The request, if the queue is full or closed.
+    /// The request, if the queue is closed, or if it is full and the request has no credit.
     pub(super) fn hold(&self, mut request: Request, acceptance: Option<Acceptance>) -> Result<(), Request> {
         let mut queue = self.lock();
         let Some(queue) = &mut *queue else { return Err(request) };
-        if queue.load.add(request.payload().len(), self.capacity).is_err() {
+        if queue.load.add(request.payload().len(), self.capacity).is_err()
+            && !Credit::is_needed_by(request.envelope())
+        {
             return Err(request);
         }
         // If it is dropped, somebody must learn that it was not delivered.

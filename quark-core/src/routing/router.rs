@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::future::{maybe_done, poll_immediate};
 use smallvec::SmallVec;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -33,8 +34,8 @@ use crate::requests::request::Request;
 use crate::ring::{HashRing, hash_actor};
 use crate::silo_info::SiloStatus;
 use crate::transport::{
-    Completion, Dispatch, Endings, Engine, MAX_SEND_BATCH, OneWayHandoff, Peer, PendingCall, QueuedRequest,
-    Recipient, RequestReceiver, SharedCompletion, Ticket, begin_call_span, prepare_request,
+    Completion, Dispatch, Endings, Engine, Front, MAX_SEND_BATCH, OneWayHandoff, Peer, PendingCall,
+    QueuedRequest, Recipient, RequestReceiver, SharedCompletion, Ticket, begin_call_span, prepare_request,
 };
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::call_key::CallKey;
@@ -175,9 +176,9 @@ impl Router {
         self.leaving.load(Ordering::Acquire)
     }
 
-    /// Returns true once other silos have received all one-way requests sent or forwarded to them. For a stop.
-    pub(crate) fn confirm_one_way(&self) -> bool {
-        self.one_way_forwards.is_empty() && self.engine.confirm_one_way()
+    /// Waits until other silos have received all one-way requests sent or forwarded to them. For a stop.
+    pub(crate) async fn deliver_one_way(&self, deadline: Instant) {
+        self.engine.deliver_one_way(deadline, || self.one_way_forwards.is_empty()).await;
     }
 
     /// Ends everything immediately, without notifying other silos.
@@ -560,43 +561,43 @@ impl Router {
         }
     }
 
-    /// Sends a one-way request. Completes when it is queued on a live link or in the local inbox.
+    /// Sends a one-way request. Completes when it has credit, and is queued on a live link or in the local inbox.
     pub(crate) async fn notify(&self, mut envelope: Box<Envelope>, timeout: Option<Duration>) -> Result<()> {
         envelope.one_way = true;
         let now = Instant::now();
         let (mut envelope, deadline) = self.prepare(envelope, timeout, now)?;
         let span = begin_call_span(self.engine.metrics(), &mut envelope);
-        let sent = self.notify_prepared(envelope, deadline, now).await;
+        let sent = self.notify_prepared(envelope, deadline).await;
         if let Some(span) = span {
             span.end(sent.as_ref().err());
         }
         sent
     }
 
-    async fn notify_prepared(
-        &self,
-        mut envelope: Box<Envelope>,
-        deadline: Instant,
-        now: Instant,
-    ) -> Result<()> {
+    async fn notify_prepared(&self, mut envelope: Box<Envelope>, deadline: Instant) -> Result<()> {
         let peer = match self.choose(&self.routes.load(), &mut envelope)? {
             Destination::Local => None,
             Destination::Remote(peer) => Some(peer.clone()),
         };
+        let silo = peer.as_ref().map_or(self.engine.local(), |peer| &peer.id);
+        let (credit, front) = self.engine.take_credit(silo, &envelope, deadline).await?;
+        let dispatch = Dispatch::one_way(envelope, deadline, credit);
         match peer {
-            None if !envelope.anywhere && self.may_own() == MayOwn::Later => {
-                self.post_held(envelope, deadline).await
+            None if !dispatch.envelope.anywhere && self.may_own() == MayOwn::Later => {
+                self.post_held(dispatch, front).await
             }
-            None => self.deliver_locally(Dispatch::new(envelope, deadline, None), now).map(drop),
-            Some(peer) => self.post(&peer, envelope, deadline).await,
+            None => self.deliver_locally(dispatch, Instant::now()).map(drop),
+            Some(peer) => self.post(&peer, dispatch, front).await,
         }
     }
 
     /// Holds a one-way request to this silo, in order with the others, and waits until the silo knows whether it may accept it.
-    async fn post_held(&self, envelope: Box<Envelope>, deadline: Instant) -> Result<()> {
+    async fn post_held(&self, dispatch: Dispatch, front: Option<Front>) -> Result<()> {
         let (acceptance, mut accepted) = oneshot::channel();
-        let request = self.engine.calls().request_to_self(envelope, deadline, None);
+        let deadline = dispatch.deadline;
+        let (_, request) = self.engine.local_request(dispatch)?;
         self.held.hold(request, Some(acceptance)).map_err(|_| self.isolated())?;
+        drop(front);
         if let Ok(result) = tokio::time::timeout_at(deadline, &mut accepted).await {
             return result.unwrap_or_else(|_| Err(crate::types::error::not_running()));
         }
@@ -607,10 +608,15 @@ impl Router {
 
     /// Puts a one-way request into the outbox, in order with the others, and, if there is no live link yet, waits until
     /// a link has taken it.
-    async fn post(&self, peer: &Arc<Peer>, envelope: Box<Envelope>, deadline: Instant) -> Result<()> {
+    async fn post(&self, peer: &Arc<Peer>, dispatch: Dispatch, front: Option<Front>) -> Result<()> {
         let (handoff, mut sender) = OneWayHandoff::new();
-        let dispatch = Dispatch { envelope, deadline, completion: None, handoff: Some(handoff) };
-        self.engine.send(peer, dispatch).await.map_err(|(_, error)| error)?;
+        let (deadline, dispatch) = (dispatch.deadline, Dispatch { handoff: Some(handoff), ..dispatch });
+        // From its first poll on, the outbox keeps the order, also with calls.
+        let mut sending = std::pin::pin!(maybe_done(self.engine.send(peer, dispatch)));
+        poll_immediate(&mut sending).await;
+        drop(front);
+        sending.as_mut().await;
+        sending.take_output().expect("it is done").map_err(|(_, error)| error)?;
         if !peer.outbox.has_link() || !self.engine.is_running() {
             let _ = tokio::time::timeout_at(deadline, sender.settled()).await;
             if sender.give_up() {

@@ -55,10 +55,13 @@ impl Client {
         &self.caller
     }
 
-    /// Waits for pending calls, `drain` at most, and stops. Calls that are still pending then end as with
+    /// Waits for pending calls and until its one-way requests have arrived, `drain` at most, and stops. Calls that are still pending then end as with
     /// [`Silo::stop`].
-    pub async fn stop(&self, drain: Duration) {
-        stop(self.caller.0.clone(), drain).await;
+    ///
+    /// # Errors
+    /// `TIMEOUT` with the number of one-way requests that may not have been delivered. The client has stopped nevertheless.
+    pub async fn stop(&self, drain: Duration) -> Result<()> {
+        stop(self.caller.0.clone(), drain).await
     }
 }
 

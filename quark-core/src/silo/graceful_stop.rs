@@ -2,6 +2,7 @@
 //!
 //! 1. **Running code finishes first**, while the silo serves as before. Only a drain limits that.
 //! 2. **All else always has a limit**, because a stream or a call may never end: the rest of the drain, or else [`USUAL_DRAIN`].
+//! 3. **The stop fails if it leaves one-way requests undelivered**, because nobody else would learn of that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,23 +16,24 @@ use crate::routing::router::Router;
 use crate::silo_info::SiloStatus;
 use crate::telemetry::SILO;
 use crate::types::argument_checks::{MAX_TIMEOUT, USUAL_DRAIN};
+use crate::types::error::Result;
 
-pub(super) async fn stop(router: Arc<Router>, drain: Duration) {
+pub(super) async fn stop(router: Arc<Router>, drain: Duration) -> Result<()> {
     if !router.engine().is_running() {
-        return;
+        return Ok(());
     }
     let leaving = leaving(router, drain);
     if inherited_context::is_in_handler() {
         // The stop waits for this handler, so the handler must not wait for the stop.
         tokio::spawn(leaving);
-    } else {
-        leaving.await;
+        return Ok(());
     }
+    leaving.await
 }
 
 /// Boxed, so that it is compiled only in this crate.
 #[inline(never)]
-fn leaving(router: Arc<Router>, drain: Duration) -> BoxFuture<'static, ()> {
+fn leaving(router: Arc<Router>, drain: Duration) -> BoxFuture<'static, Result<()>> {
     Box::pin(leave(router, drain))
 }
 
@@ -55,9 +57,9 @@ async fn finish_code(router: &Router, limit: Option<Instant>) {
     }
 }
 
-async fn leave(router: Arc<Router>, drain: Duration) {
+async fn leave(router: Arc<Router>, drain: Duration) -> Result<()> {
     let engine = router.engine();
-    let id = engine.local();
+    let (id, check_losses) = (engine.local(), engine.watch_losses());
     let limit = (drain <= MAX_TIMEOUT).then(|| Instant::now() + drain);
     finish_code(&router, limit).await;
     let deadline = match limit {
@@ -100,9 +102,7 @@ async fn leave(router: Arc<Router>, drain: Duration) {
     }
     router.inbox().stop_handlers(deadline).await;
     // Nobody waits for one-way requests, such as those forwarded from mailboxes, so the steps above did not either.
-    while !router.confirm_one_way() && Instant::now() < deadline {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    router.deliver_one_way(deadline).await;
     const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
     match tokio::time::timeout(LEAVE_TIMEOUT, router.membership().stop()).await {
         Ok(Err(error)) => tracing::warn!(target: SILO, silo = %id, %error, "the membership failed to stop"),
@@ -112,6 +112,8 @@ async fn leave(router: Arc<Router>, drain: Duration) {
         Ok(Ok(())) => {}
     }
     engine.stop().await;
+    let waiting = router.inbox().waiting_one_way();
     router.abort();
     tracing::info!(target: SILO, silo = %id, "stopped");
+    check_losses(waiting)
 }

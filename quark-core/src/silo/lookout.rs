@@ -52,7 +52,7 @@ impl Lookout {
             call.to_silo(silo.silo_id.clone()).timeout(PATIENCE).into_future()
         });
         let answers = join_all(probes.collect::<Vec<_>>()).await;
-        client.stop(Duration::ZERO).await;
+        let _ = client.stop(Duration::ZERO).await;
         let is_gone = |kind| matches!(kind, ErrorKind::Unreachable | ErrorKind::NoSilo);
         let living = silos
             .into_iter()

@@ -27,6 +27,16 @@ pub(crate) const RESPONSE_PART: &str = "response-part";
 /// Acknowledges a part, so that the next one can be sent.
 pub(crate) const PART_SEEN: &str = "part-seen";
 
+/// One-way requests have ended, so their sender may send more. `message_id` is the number of the first, and `parts_bytes` their count.
+pub(crate) const CREDIT: &str = "credit";
+
+/// A [`CREDIT`] for one request.
+pub(crate) fn credit(number: u64) -> Box<Envelope> {
+    let mut credit = message(CREDIT, compact_str::format_compact!("{number}"));
+    credit.parts_bytes = 1;
+    credit
+}
+
 /// A control message without payload.
 pub(crate) fn message(method: &str, id: impl Into<Text>) -> Box<Envelope> {
     Box::new(Envelope {

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak};
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -28,12 +28,14 @@ use super::pending_calls::PendingCalls;
 use super::permanent_errors::is_permanent;
 use super::reconnect_order::{EpochCounter, SenderEpochs};
 use super::request_receiver::RequestReceiver;
+use super::send_windows::{Front, SendWindows, TYPE_WINDOW};
 use super::sender_check::Origins;
 use crate::process::fork::RunningGuard;
+use crate::requests::credit::Credit;
 use crate::requests::handler_limits::{Permit, PermitCounter};
 use crate::requests::request::Request;
 use crate::silo_info::{PROTOCOL_VERSION, SiloInfo};
-use crate::telemetry::{Counters, LINK, SiloMetrics};
+use crate::telemetry::{Counters, LINK, SILO, SiloMetrics};
 use crate::transport::TransportConfig;
 use crate::types::endpoint::Endpoint;
 use crate::types::envelope::Envelope;
@@ -42,6 +44,9 @@ use crate::types::names::SiloId;
 
 /// How long returned requests are collected before they are resent together.
 const RESEND_PAUSE: Duration = Duration::from_millis(50);
+
+/// The least time that a stop waits for its one-way requests to arrive, even if it has no drain or has used that up.
+const SHORTEST_CONFIRMATION: Duration = Duration::from_millis(500);
 
 /// The maximum number of calls sent as one batch; small enough to keep their temporary data on the stack.
 pub(crate) const MAX_SEND_BATCH: usize = 64;
@@ -78,6 +83,11 @@ pub(crate) struct Engine {
     returned: Mutex<Vec<QueuedRequest>>,
     /// Counts the tasks that wait for capacity to send a request.
     capacity_waiters: PermitCounter,
+    send_windows: Arc<SendWindows>,
+    /// The units of the one-way requests that all links have received, and that have not ended.
+    backlog: PermitCounter,
+    /// The number of accepted one-way requests that this process has dropped, or whose links have closed without a confirmation.
+    undelivered: AtomicUsize,
     /// Provides a new epoch whenever our requests move to another link.
     epochs: Arc<EpochCounter>,
     /// The latest epochs of the peers that send to us.
@@ -114,6 +124,9 @@ impl Engine {
             metrics,
             returned: Mutex::default(),
             capacity_waiters: Arc::default(),
+            send_windows: Arc::default(),
+            backlog: Arc::default(),
+            undelivered: AtomicUsize::new(0),
             epochs: EpochCounter::new(),
             sender_epochs: SenderEpochs::default(),
             leaving: AtomicBool::new(false),
@@ -395,7 +408,9 @@ impl Engine {
             self.metrics.link_broke(error.kind());
             tracing::debug!(target: LINK, silo = %link.peer(), %error, "link broke");
         }
-        if let Some((outbox, sent)) = link.close() {
+        let sent = link.close();
+        self.undelivered.fetch_add(link.close_credits(), Ordering::Relaxed);
+        if let Some((outbox, sent)) = sent {
             let error = match error {
                 // The peer refused the link before reading any request.
                 Some(error) if link.kind().is_none() && is_permanent(&error) => error,
@@ -624,6 +639,45 @@ impl Engine {
         Permit::take(&self.capacity_waiters, 1, self.config.max_pending)
     }
 
+    /// Waits until a one-way request to `silo` has credit, if it needs any.
+    ///
+    /// # Errors
+    /// `OVERLOADED` if there is none by the deadline, or too many requests wait; `NOT_RUNNING`.
+    pub(crate) async fn take_credit(
+        &self,
+        silo: &SiloId,
+        request: &Envelope,
+        deadline: Instant,
+    ) -> Result<(Option<Credit>, Option<Front>)> {
+        if !Credit::is_needed_by(request) {
+            return Ok((None, None));
+        }
+        // It must not yield while there is room, or a later call would overtake the request.
+        let mut taking = std::pin::pin!(tokio::task::unconstrained(self.send_windows.take(silo, request)));
+        let mut taken = futures_util::future::poll_immediate(&mut taking).await;
+        if taken.is_none()
+            && let Some(_waiter) = self.waiter_permit()
+        {
+            taken = tokio::time::timeout_at(deadline, taking).await.ok();
+            self.check_running()?;
+        }
+        let no_room = || {
+            let (actor_type, actor_id) = (&request.actor_type, &request.actor_id);
+            let message = format!(
+                "silo {silo} has no room for a one-way request to {actor_type}/{actor_id} until it has handled earlier ones"
+            );
+            Error::new(ErrorKind::Overloaded, message)
+        };
+        Ok(Some(taken.ok_or_else(no_room)?).unzip())
+    }
+
+    /// Counts a received one-way request. The limit lies far above the windows of the peers. It guards against peers that ignore
+    /// theirs, and against the sum of what many senders have left behind.
+    pub(crate) fn backlog_permit(&self, units: u32) -> Option<Permit> {
+        let take = |windows| Permit::take(&self.backlog, units as usize, windows * TYPE_WINDOW as usize);
+        take(16).or_else(|| take(16 + 4 * self.link_count()))
+    }
+
     fn request_link(&self, peer: &Arc<Peer>) {
         if !peer.has_address_or_link() {
             peer.outbox.set_link_error(Some(Error::new(ErrorKind::Unreachable, "its endpoint is not known")));
@@ -638,9 +692,9 @@ impl Engine {
     /// `OVERLOADED` if the pending table is full; `INVALID_ARGUMENT` if the message id is in use by another
     /// pending call.
     pub(crate) fn local_request(&self, dispatch: Dispatch) -> Result<(Option<Ticket>, Request)> {
-        let Dispatch { mut envelope, deadline, completion, .. } = dispatch;
+        let Dispatch { mut envelope, deadline, completion, credit, .. } = dispatch;
         let Some(completion) = completion else {
-            return Ok((None, self.calls.request_to_self(envelope, deadline, None)));
+            return Ok((None, self.calls.request_to_self(envelope, deadline, None).with_credit(credit)));
         };
         let Ok(permit) = self.calls.permits().try_acquire() else {
             let error = Error::new(ErrorKind::Overloaded, "too many calls wait for their ending");
@@ -667,7 +721,11 @@ impl Engine {
         if request.ticket.is_some_and(|ticket| !self.calls.reroute(ticket, None)) {
             return None;
         }
-        Some(self.calls.request_to_self(request.envelope, request.deadline, request.ticket))
+        Some(
+            self.calls
+                .request_to_self(request.envelope, request.deadline, request.ticket)
+                .with_credit(request.credit),
+        )
     }
 
     /// Moves an unsent request to another silo's outbox. Its call keeps its ticket, and requests moved one
@@ -705,6 +763,7 @@ impl Engine {
     /// Reports an accepted one-way request that cannot be passed on.
     pub(crate) fn refuse_one_way(&self, request: &Envelope, error: &Error) {
         self.counters.one_way_refused.fetch_add(1, Ordering::Relaxed);
+        self.undelivered.fetch_add(Credit::is_needed_by(request).into(), Ordering::Relaxed);
         self.metrics.unawaited.report(&request.actor_type, &request.actor_id, &request.method_name, error);
     }
 
@@ -717,8 +776,15 @@ impl Engine {
             return;
         }
         let cost = Cost { size: SizeClass::Small, units: 0 };
-        let request =
-            QueuedRequest { envelope, deadline, ticket: Some(ticket), handoff: None, cost, after_small: 0 };
+        let request = QueuedRequest {
+            envelope,
+            deadline,
+            ticket: Some(ticket),
+            handoff: None,
+            credit: None,
+            cost,
+            after_small: 0,
+        };
         let mut returned = self.returned.lock().expect("no panic while locked");
         returned.push(request);
         if returned.len() == 1
@@ -766,9 +832,34 @@ impl Engine {
         }
     }
 
-    /// Returns `true` once the peers have received all one-way requests, and asks them to confirm that. For a stop,
-    /// which would otherwise close the links under them.
-    pub(crate) fn confirm_one_way(&self) -> bool {
+    /// Waits until the peers have received all one-way requests, and no others are held. For a stop, which would otherwise close the
+    /// links under them.
+    pub(crate) async fn deliver_one_way(&self, deadline: Instant, holds_none: impl Fn() -> bool) {
+        let deadline = deadline.max(Instant::now() + SHORTEST_CONFIRMATION);
+        while !(holds_none() && self.confirm_one_way()) && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Returns the function that a stop calls at its end, with the number of one-way requests that still waited for their handlers.
+    /// It returns `TIMEOUT` if there were any, or if others were lost since this call.
+    pub(crate) fn watch_losses(&self) -> impl FnOnce(usize) -> Result<()> {
+        let before = self.undelivered.load(Ordering::Relaxed);
+        move |waiting| match self.undelivered.load(Ordering::Relaxed) - before + waiting {
+            0 => Ok(()),
+            count => {
+                let requests = if count == 1 { "request" } else { "requests" };
+                let message =
+                    format!("the stop has ended, and {count} one-way {requests} may not have been delivered");
+                // Also logged, because a destructor or a handler cannot return the error.
+                tracing::warn!(target: SILO, silo = %self.local, "{message}");
+                Err(Error::new(ErrorKind::Timeout, message))
+            }
+        }
+    }
+
+    /// Returns `true` once the peers have received all one-way requests, and asks them to confirm that.
+    fn confirm_one_way(&self) -> bool {
         let links = self.open_links();
         // A peer with an older view must not pass the requests back.
         links.iter().for_each(Link::request_quiesce);

@@ -5,6 +5,7 @@
 //! messages to the reader in `receiving`.
 
 mod answer_queues;
+mod credits;
 mod outgoing;
 mod outgoing_size_limit;
 mod unread_answer_limits;
@@ -17,6 +18,7 @@ use std::task::{Context, Poll};
 use futures_util::task::AtomicWaker;
 use tokio::time::Instant;
 
+use self::credits::SentCredits;
 pub(crate) use self::outgoing::Outgoing;
 use super::abandoned_requests::{Abandoned, OnAbandoned};
 use super::control_messages;
@@ -71,6 +73,9 @@ pub(crate) struct Link {
     received: AtomicU64,
     answered: AtomicU64,
     abandoned: Abandoned,
+    sent_credits: Mutex<SentCredits>,
+    /// The units of the received one-way requests that have not ended.
+    owed_units: AtomicU64,
 }
 
 impl Wake for Link {
@@ -99,9 +104,6 @@ struct LinkState {
     unannounced_epoch: Option<LinkEpoch>,
     /// The outbox whose requests were sent on this link, and their positions.
     sent: Option<(Arc<Outbox>, SentRanges)>,
-    /// The [`SentRanges::end`] up to which the peer was asked to confirm the receipt of requests, and up to which it has.
-    receipt_asked: u64,
-    receipt_confirmed: u64,
     /// No new requests are sent; the stream ends once everything received is answered.
     finishing: bool,
     /// The peer has been asked to send no more requests.
@@ -146,6 +148,8 @@ impl Link {
             received: AtomicU64::new(0),
             answered: AtomicU64::new(0),
             abandoned: Abandoned::default(),
+            sent_credits: Mutex::default(),
+            owed_units: AtomicU64::new(0),
         })
     }
 
@@ -174,6 +178,7 @@ impl Link {
     pub(crate) fn set_kind(self: &Arc<Self>, kind: PeerKind) {
         let _ = self.kind.set(kind);
         self.announce_epoch();
+        self.free_credits_if_plain();
         // A large request may be waiting to know the peer's kind.
         self.request_wake();
     }
@@ -190,6 +195,7 @@ impl Link {
     /// headers before its first answer.
     pub(crate) fn set_seems_plain(self: &Arc<Self>) {
         self.seems_plain.store(true, Ordering::Release);
+        self.free_credits_if_plain();
         self.request_wake();
     }
 
@@ -326,26 +332,6 @@ impl Link {
     /// asked.
     pub(crate) fn is_peer_quiesced(&self) -> bool {
         !self.is_announced() || self.lock().peer_quiesced
-    }
-
-    /// Returns `true` once the peer has received all requests that this link has taken, and asks it to confirm that.
-    /// Always true for a plain peer, which cannot be asked.
-    pub(crate) fn confirm_receipt(self: &Arc<Self>) -> bool {
-        let mut state = self.lock();
-        let end = state.sent.as_ref().map_or(0, |(_, sent)| sent.end());
-        if !self.is_announced() || state.local_half_closed || state.receipt_confirmed >= end {
-            return true;
-        }
-        if std::mem::replace(&mut state.receipt_asked, end) < end {
-            drop(state);
-            self.send_control(control_messages::message(control_messages::FENCE, end.to_string()));
-        }
-        false
-    }
-
-    /// Records the peer's answer to [`confirm_receipt`](Self::confirm_receipt).
-    pub(crate) fn receipt_confirmed(&self, end: u64) {
-        self.lock().receipt_confirmed = end;
     }
 
     /// Ready once nothing more can be written on an accepted link: all answers are sent, or the connection is

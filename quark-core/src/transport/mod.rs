@@ -4,7 +4,7 @@
 //!   [`Engine`].
 //! - `engine` sends requests; `receiving` reads links; `accepted_streams` accepts or refuses streams opened by peers.
 //! - `peer` dials and keeps one link for each remote silo; `link` is one stream.
-//! - `outbox` queues the requests for one silo, bounded by `outbox_capacity`.
+//! - `outbox` queues the requests for one silo, bounded by `outbox_capacity`. One-way requests first wait in `send_windows`.
 //! - `pending_calls` and `call_table` hold the calls that wait for a response, which `message_ids` identifies.
 //! - `carrier` is the interface to the network: `grpc` (HTTP/2 and HTTP/3) or `loopback` (in-process).
 
@@ -38,6 +38,7 @@ mod permanent_errors;
 mod receiving;
 mod reconnect_order;
 mod request_receiver;
+mod send_windows;
 mod sender_check;
 mod standalone;
 mod write_signal;
@@ -58,4 +59,5 @@ pub(crate) use self::outgoing_request_checks::prepare_request;
 pub(crate) use self::peer::Peer;
 pub(crate) use self::pending_calls::PendingCall;
 pub(crate) use self::request_receiver::RequestReceiver;
+pub(crate) use self::send_windows::Front;
 pub use self::standalone::Transport;

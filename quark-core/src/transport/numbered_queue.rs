@@ -114,6 +114,7 @@ mod tests {
             deadline: Instant::now(),
             ticket: None,
             handoff: None,
+            credit: None,
             cost,
             after_small: 0,
         }

@@ -28,6 +28,7 @@ use super::one_way_handoff::OneWayHandoff;
 use super::outbox_capacity::{Cost, Quota, actor_hash};
 use super::permanent_errors::is_permanent;
 use super::reconnect_order::EpochCounter;
+use crate::requests::credit::Credit;
 use crate::types::envelope::Envelope;
 use crate::types::error::{Error, Result};
 use crate::types::names::SiloId;
@@ -35,12 +36,13 @@ use crate::types::names::SiloId;
 /// A request waiting to be sent.
 pub(crate) struct QueuedRequest {
     pub(crate) envelope: Box<Envelope>,
-    /// After this instant the request is dropped instead of sent.
+    /// After this instant a request without credit is dropped instead of sent.
     pub(crate) deadline: Instant,
     /// The pending call; `None` for one-way requests.
     pub(crate) ticket: Option<Ticket>,
     /// Set for a one-way request whose sender waits until a link takes it.
     pub(crate) handoff: Option<OneWayHandoff>,
+    pub(crate) credit: Option<Credit>,
     /// The request's share of the outbox's quota.
     pub(crate) cost: Cost,
     /// For a large request: the last piece is sent only when the small queue has advanced to this number.
@@ -84,11 +86,6 @@ impl SentRanges {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.small.is_empty() && self.large.is_empty()
-    }
-
-    /// A number that grows with each request taken.
-    pub(crate) fn end(&self) -> u64 {
-        self.small.end + self.large.end
     }
 
     /// Extends the ranges with the positions that the link took next.
@@ -260,7 +257,7 @@ impl Outbox {
         cost: Cost,
         add: impl FnOnce(&mut Envelope, Instant, Route, Completion) -> Result<Ticket, E>,
     ) -> Result<Option<Ticket>, E> {
-        let Dispatch { mut envelope, deadline, completion, handoff } = dispatch;
+        let Dispatch { mut envelope, deadline, completion, handoff, credit } = dispatch;
         let ticket = match completion {
             None => None,
             Some(completion) => {
@@ -268,19 +265,17 @@ impl Outbox {
                 Some(add(&mut envelope, deadline, route, completion)?)
             }
         };
-        state.push(QueuedRequest { envelope, deadline, ticket, handoff, cost, after_small: 0 });
+        state.push(QueuedRequest { envelope, deadline, ticket, handoff, credit, cost, after_small: 0 });
         Ok(ticket)
     }
 
     /// Takes small requests for `link`, until `into` has `count` messages or `bytes` of payload were taken.
-    /// One-way requests whose deadline has passed go to `expired`.
     pub(crate) fn take_small(
         &self,
         link: &Arc<Link>,
         count: usize,
         bytes: usize,
         into: &mut VecDeque<Box<Envelope>>,
-        expired: &mut Vec<QueuedRequest>,
     ) -> SentRanges {
         let mut state = self.lock();
         let first = state.small.first_number();
@@ -293,7 +288,7 @@ impl Outbox {
             let Some(request) = state.small.pop() else { break };
             freed_units += request.cost.units;
             taken_bytes += request.envelope.payload_len() + 64;
-            into.extend(request.into_outgoing(now, expired));
+            into.extend(request.into_outgoing(link, now));
         }
         let small = first..state.small.first_number();
         drop(state);
@@ -320,14 +315,12 @@ impl Outbox {
         self.lock().link.is_some()
     }
 
-    /// Returns `true` if an accepted one-way request may still be sent.
+    /// Returns `true` if an accepted one-way request of the program waits to be sent.
     pub(crate) fn has_one_way(&self) -> bool {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.lock();
         let OutboxState { small, large, .. } = &mut *state;
-        small
-            .iter_mut()
-            .chain(large.iter_mut())
-            .any(|request| request.is_accepted_one_way() && request.deadline > now)
+        let mut requests = small.iter_mut().chain(large.iter_mut());
+        requests.any(|request| request.credit.is_some() && request.is_accepted_one_way())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -342,19 +335,23 @@ impl QueuedRequest {
         self.ticket.is_none() && !self.handoff.as_ref().is_some_and(OneWayHandoff::is_given_up)
     }
 
-    /// The envelope to send. `None` if its deadline has passed or its one-way sender has given up.
-    fn into_outgoing(self, now: Instant, expired: &mut Vec<Self>) -> Option<Box<Envelope>> {
-        let Some(left) = self.deadline.checked_duration_since(now).filter(|left| !left.is_zero()) else {
-            // A call is ended by the pending table.
-            expired.extend(self.ticket.is_none().then_some(self));
+    /// Returns `true` if the request is not to be sent any more. A call is then ended by the pending table.
+    fn has_expired(&self, now: Instant) -> bool {
+        self.deadline <= now && self.credit.is_none()
+    }
+
+    /// The envelope to send. `None` if it has expired or its one-way sender has given up. The outbox must still be locked, so that a
+    /// stop finds a one-way request either there or at the link.
+    fn into_outgoing(self, link: &Link, now: Instant) -> Option<Box<Envelope>> {
+        if self.has_expired(now) || !self.handoff.is_none_or(OneWayHandoff::take) {
             return None;
-        };
-        if !self.handoff.is_none_or(OneWayHandoff::take) {
-            return None;
+        }
+        if Credit::is_needed_by(&self.envelope) {
+            link.keep_credit(self.credit);
         }
         let mut envelope = self.envelope;
         // Rounded up, so that the caller's own deadline expires first.
-        envelope.timeout_ms = ceil_millis(left);
+        envelope.timeout_ms = ceil_millis(self.deadline.saturating_duration_since(now));
         Some(envelope)
     }
 }

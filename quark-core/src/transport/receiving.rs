@@ -20,6 +20,8 @@ use super::payload_parts::{AssembledPayload, PartAssembler};
 use super::peer::check_hello;
 use super::pending_calls::FreedPermits;
 use super::reconnect_order::{LatestEpoch, LinkEpoch};
+use super::send_windows::units_of;
+use crate::requests::credit::Credit;
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, payload_too_large};
 use crate::types::envelope::{Envelope, EnvelopeKind};
@@ -51,6 +53,8 @@ struct LinkReader<'a> {
     response_parts: PartAssembler,
     /// Payload bytes of the current batch.
     received_bytes: usize,
+    /// The number of the next request that needs credit.
+    next_credit: u64,
 }
 
 /// The reason why a batch ended.
@@ -92,6 +96,7 @@ pub(crate) fn read_link(
             request_parts: PartAssembler::default(),
             response_parts: PartAssembler::default(),
             received_bytes: 0,
+            next_credit: 0,
         };
         let ended = std::future::poll_fn(|cx| wakeups::run(|| reader.poll_read(&mut incoming, cx))).await;
         if ended.is_ok() && !link.is_dialled() {
@@ -245,14 +250,37 @@ impl LinkReader<'_> {
                 Some(Error::new(ErrorKind::Unreachable, "came on a link that a later one has replaced"));
         } else if self.link.is_overloaded() {
             self.link.check_unread_limit()?;
-            refusal = Some(Error::new(ErrorKind::Overloaded, "the caller reads its answers too slowly"));
+            if !envelope.one_way {
+                refusal = Some(Error::new(ErrorKind::Overloaded, "the caller reads its answers too slowly"));
+            }
         }
-        let request = self.request_from(envelope);
+        let mut request = self.request_from(envelope);
+        if Credit::is_needed_by(request.envelope()) {
+            match self.owe_credit(request.envelope()) {
+                Ok(credit) => request = request.with_credit(Some(credit)),
+                Err(error) => refusal = Some(error),
+            }
+        }
         match refusal {
             Some(error) => self.engine.refuse(request, error),
             None => self.arrived.push(request),
         }
         Ok(())
+    }
+
+    /// # Errors
+    /// `OVERLOADED` if far more one-way requests wait in this process than the windows of its peers allow.
+    fn owe_credit(&mut self, request: &Envelope) -> Result<Credit> {
+        let (number, units) = (self.next_credit, units_of(request));
+        self.next_credit += 1;
+        let Some(permit) = self.engine.backlog_permit(units) else {
+            self.link.return_credit(number);
+            return Err(Error::new(
+                ErrorKind::Overloaded,
+                "too many one-way requests wait for their handlers",
+            ));
+        };
+        Ok(self.link.owe_credit(number, units, permit))
     }
 
     /// Creates a request received on this link; its answer goes back on the same link.
@@ -295,6 +323,10 @@ impl LinkReader<'_> {
                 link.send_control(control_messages::message(control_messages::PART_SEEN, ""));
             }
             control_messages::PART_SEEN => link.part_seen(),
+            control_messages::CREDIT => match id.parse() {
+                Ok(first) => link.free_credits(first, message.parts_bytes),
+                Err(_) => self.count_unknown(),
+            },
             control_messages::CANCEL => {
                 self.request_parts.forget(id);
                 link.abandon(id);
@@ -307,14 +339,16 @@ impl LinkReader<'_> {
                 link.send_control(control_messages::message(control_messages::FENCE_PASSED, id));
             }
             control_messages::FENCE_PASSED => {
-                if let Ok(end) = id.parse() {
-                    link.receipt_confirmed(end);
-                } else if let Some(peer) = peer() {
+                let end = id.parse().ok();
+                link.receipt_confirmed(end);
+                if let Some(peer) = peer().filter(|_| end.is_none()) {
                     peer.fence_passed(link);
                 }
             }
             control_messages::LEAVING => {
                 link.detach();
+                // Otherwise the link might close before this process has stopped, and leave its requests in doubt.
+                link.confirm_receipt();
                 link.send_control(control_messages::message(control_messages::LEAVING_SEEN, id));
                 if let Some(peer) = peer() {
                     peer.notify();
@@ -454,6 +488,44 @@ mod tests {
         let _again = dialled_by(&engine, "asked", says);
         settle().await;
         assert_eq!(*order.lock().unwrap(), ["request", "request", "answer"]);
+    }
+
+    #[derive(Default)]
+    struct KeepRequests(std::sync::Mutex<Vec<Request>>);
+
+    impl crate::transport::RequestReceiver for KeepRequests {
+        fn receive(&self, requests: &mut Vec<Request>) {
+            self.0.lock().unwrap().append(requests);
+        }
+        fn link_lost(&self, _peer: &SiloId) {}
+        fn resend(&self, _requests: Vec<crate::transport::QueuedRequest>) {}
+    }
+
+    /// Returns a one-way request that takes a quarter of the window of a type.
+    fn heavy() -> Envelope {
+        Envelope::request("T", "1", "", vec![0; (4 << 20) - 1]).one_way()
+    }
+
+    #[tokio::test]
+    async fn a_plain_peer_is_not_read_until_its_one_way_requests_have_ended() {
+        let kept = Arc::<KeepRequests>::default();
+        let (engine, _receiver) = engine_for(kept.clone()).await;
+        let says = futures_util::stream::repeat(heavy()).map(|message| Ok(Inbound::Envelope(message.into())));
+        let _link = engine.accept(None, &Proof::Plaintext).unwrap().run(Box::pin(says));
+        for _ in 0..3 {
+            settle().await;
+            assert_eq!(std::mem::take(&mut *kept.0.lock().unwrap()).len(), 4);
+        }
+        assert_eq!(engine.counters().values().one_way_refused, 0);
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_ignores_its_windows_cannot_fill_the_memory() {
+        let kept = Arc::<KeepRequests>::default();
+        let (engine, _receiver) = engine_for(kept.clone()).await;
+        let _link = dialled_by(&engine, "peer", vec![heavy(); 100]);
+        settle().await;
+        assert_eq!((kept.0.lock().unwrap().len(), engine.counters().values().one_way_refused), (80, 20));
     }
 
     fn request(id: &str, name: &str) -> Envelope {

@@ -116,11 +116,18 @@ impl Transport {
     ///
     /// Calls that are still pending end with `CONNECTION_LOST` if their request was sent, else with
     /// `NOT_RUNNING`. Has no effect before the start or on a second call.
-    pub async fn stop(&self, drain: Duration) {
-        if self.engine.is_running() {
-            self.engine.drain(Instant::now() + drain.min(MAX_TIMEOUT)).await;
-            self.engine.stop().await;
+    ///
+    /// # Errors
+    /// `TIMEOUT` with the number of one-way requests that may not have arrived. The transport has stopped nevertheless.
+    pub async fn stop(&self, drain: Duration) -> Result<()> {
+        if !self.engine.is_running() {
+            return Ok(());
         }
+        let (deadline, check_losses) = (Instant::now() + drain.min(MAX_TIMEOUT), self.engine.watch_losses());
+        self.engine.drain(deadline).await;
+        self.engine.deliver_one_way(deadline, || true).await;
+        self.engine.stop().await;
+        check_losses(0)
     }
 
     /// The id of this transport.
@@ -174,7 +181,7 @@ impl Transport {
     /// Sends a request and waits for the response envelope. A request to this transport's id goes directly to its
     /// handler.
     ///
-    /// A one-way request returns an empty response as soon as it is queued.
+    /// A one-way request waits for room at its target, and returns an empty response as soon as it is queued.
     ///
     /// # Errors
     /// Transport errors only. An error returned by the handler is an `Ok` with an error response; see
@@ -184,21 +191,22 @@ impl Transport {
         check_name("target", target, MAX_SILO_ID_BYTES)?;
         let (envelope, deadline) =
             prepare_request(Box::new(envelope), timeout, Instant::now(), self.engine.config().max_payload)?;
-        if target == self.engine.local().as_str() {
-            let one_way = envelope.one_way;
-            let (sender, receiver) = oneshot::channel();
-            let completion = (!one_way).then(|| Recipient::Future(sender).into());
-            let (ticket, request) =
-                self.engine.local_request(Dispatch::new(envelope, deadline, completion))?;
-            self.receiver.handler.handle(request);
-            return self.wait_for_end(ticket, receiver).await.map(|envelope| *envelope);
-        }
-        let peer = self.engine.peer(target).ok_or_else(|| {
+        let unknown = || {
             Error::new(ErrorKind::Unreachable, format!("silo {target:?} is not known; connect to it first"))
-        })?;
+        };
+        let local = self.engine.local();
+        let peer =
+            (target != local.as_str()).then(|| self.engine.peer(target).ok_or_else(unknown)).transpose()?;
+        let silo = peer.as_ref().map_or(local, |peer| &peer.id);
+        let (credit, _front) = self.engine.take_credit(silo, &envelope, deadline).await?;
         let (sender, receiver) = oneshot::channel();
         let completion = (!envelope.one_way).then(|| Recipient::Future(sender).into());
-        let dispatch = Dispatch::new(envelope, deadline, completion);
+        let dispatch = Dispatch { credit, ..Dispatch::new(envelope, deadline, completion) };
+        let Some(peer) = peer else {
+            let (ticket, request) = self.engine.local_request(dispatch)?;
+            self.receiver.handler.handle(request);
+            return self.wait_for_end(ticket, receiver).await.map(|envelope| *envelope);
+        };
         let ticket = self.engine.send(&peer, dispatch).await.map_err(|(_, error)| error)?;
         self.wait_for_end(ticket, receiver).await.map(|envelope| *envelope)
     }

@@ -203,7 +203,7 @@ async fn row_23_a_flood_of_connections_from_one_address_shuts_out_nobody_else() 
         for _ in 0..20 {
             let client = attacked.client().await;
             client.call(("T", "2"), "", "x").timeout(LIMIT).await.expect("other addresses can still connect");
-            client.stop(LIMIT).await;
+            client.stop(LIMIT).await.unwrap();
         }
         over.store(true, Ordering::Relaxed);
     };

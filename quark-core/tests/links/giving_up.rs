@@ -37,7 +37,7 @@ async fn a_handler_notices_the_loss_of_its_callers_link() {
     a.knows(&b).await;
     let dying = async {
         until("the request has arrived", || b.inside.count() == 1).await;
-        a.transport.stop(Duration::ZERO).await;
+        a.transport.stop(Duration::ZERO).await.unwrap();
     };
     let (ended, ()) = tokio::join!(a.ask("b", "1", "watch", vec![]), dying);
     assert_eq!(ended.unwrap_err().kind(), ErrorKind::ConnectionLost);
@@ -144,7 +144,7 @@ async fn a_queued_request_whose_caller_gave_up_never_reaches_the_handler() {
             });
             let silo = silo.start().await.unwrap();
             let _ = ended.await;
-            silo.stop(LIMIT).await;
+            silo.stop(LIMIT).await.unwrap();
         });
     });
     let client =
@@ -159,7 +159,7 @@ async fn a_queued_request_whose_caller_gave_up_never_reaches_the_handler() {
     assert_eq!(second.unwrap_err().kind(), ErrorKind::Timeout);
     client.call(("T", "3"), "", "").await.unwrap();
     assert_eq!(ran.load(Ordering::SeqCst), 2, "the second request did not reach the handler");
-    client.stop(LIMIT).await;
+    client.stop(LIMIT).await.unwrap();
     drop(end);
     server.join().unwrap();
 }

@@ -6,6 +6,7 @@ pub(crate) mod proxy;
 
 mod faults;
 mod giving_up;
+mod one_way;
 mod payloads;
 mod plain;
 mod pressure;

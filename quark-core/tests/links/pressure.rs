@@ -53,9 +53,8 @@ async fn a_full_handler_refuses_its_own_callers_at_once_and_affects_no_other() {
         assert!(is_overload(&error), "{error:?}");
         assert_eq!(caller.call(("Fast", "1"), "", "x").timeout(LIMIT).await.unwrap(), "x");
     }
-    // A refused one-way message is only counted.
     client.notify(("Slow", "1"), "", "").await.unwrap();
-    until("the refused message is counted", || silo.counters().one_way_refused == 1).await;
+    until("a one-way request still finds room", || slow.0.lock().unwrap().len() == 11).await;
     slow.0.lock().unwrap().drain(..).for_each(|mut request| request.reply("").unwrap());
     for call in calls {
         call.await.unwrap().unwrap();
@@ -239,7 +238,7 @@ async fn end_once_with_their_client(make: impl FnOnce(&Caller, &Ended)) {
     let ended = none_of(UNSENT);
     make(client.caller(), &ended);
     assert!(ended.iter().all(|one| one.lock().unwrap().is_empty()), "the calls wait");
-    client.stop(Duration::ZERO).await;
+    client.stop(Duration::ZERO).await.unwrap();
     until("all calls have ended", || ended.iter().all(|one| !one.lock().unwrap().is_empty())).await;
     drop(client);
     for (number, one) in ended.iter().enumerate() {

@@ -46,7 +46,7 @@ async fn row_10_each_of_10_000_calls_ends_once_when_the_silo_stops_by_its_drain_
         })
         .collect();
     until("some calls are answered", || ends.load(Ordering::SeqCst) > 1000).await;
-    silo.stop(Duration::from_secs(1)).await;
+    silo.stop(Duration::from_secs(1)).await.unwrap();
     let mut replies = 0;
     for call in calls {
         match call.await.unwrap() {
@@ -90,7 +90,7 @@ async fn row_31_a_rolling_restart_under_load_fails_no_call() {
     for (place, id) in ["a", "b", "c"].into_iter().enumerate() {
         let before = made.load(Ordering::SeqCst);
         until("calls are made", || made.load(Ordering::SeqCst) > before + 500).await;
-        silos[place].stop(Duration::from_secs(10)).await;
+        silos[place].stop(Duration::from_secs(10)).await.unwrap();
         silos[place] = silo(id, "rolling", Duration::from_millis(20)).await;
         until("the restarted silo is back", || client.silos().len() == 3).await;
     }
@@ -124,7 +124,8 @@ async fn a_stop_holds_its_deadline_against_handlers_that_never_return_and_strang
     until("the request has arrived", || began.load(Ordering::SeqCst)).await;
     tokio::time::timeout(LIMIT, silo.stop(Duration::from_millis(200)))
         .await
-        .in_time("the stop ends soon after its deadline");
+        .in_time("the stop ends soon after its deadline")
+        .unwrap();
     assert_eq!(call.await.unwrap().unwrap_err().kind(), ErrorKind::ConnectionLost);
     drop(stranger);
     std::net::TcpListener::bind((endpoint.host(), endpoint.port())).expect("the port is free");
@@ -161,7 +162,7 @@ async fn a_stop_does_not_wait_for_links_opened_while_it_drains() {
     until("both silos are seen", || client.silos().len() == 2 && silo.silos().len() == 2).await;
     let slow = tokio::spawn(client.call(("T", "1"), "", "").timeout(LIMIT).into_future());
     until("the request has arrived", || began.load(Ordering::SeqCst)).await;
-    let stopping = tokio::spawn(async move { silo.stop(3 * LIMIT).await });
+    let stopping = tokio::spawn(async move { silo.stop(3 * LIMIT).await.unwrap() });
     let leaves = || client.silos().iter().any(|silo| silo.status == SiloStatus::ShuttingDown);
     until("the client sees the silo leave", leaves).await;
     go_on.notify_one();
@@ -198,7 +199,7 @@ async fn what_waits_for_a_silo_that_leaves_goes_to_the_others_before_it_is_gone(
     let slow = call("slow");
     meeting.wait().await;
     // `b` leaves once its slow request is answered. New calls wait at the client until its view changes.
-    let leaving = tokio::spawn(async move { b.stop(LIMIT).await });
+    let leaving = tokio::spawn(async move { b.stop(LIMIT).await.unwrap() });
     tokio::time::sleep(Duration::from_millis(20)).await;
     for _ in 0..10 {
         assert_eq!(call("").await.unwrap().unwrap(), "a");

@@ -159,7 +159,7 @@ async fn a_client_without_messages_finds_the_silo_that_replaces_another() {
     let client = client_without_messages(&server).await;
     assert_eq!(client.call(("T", "1"), "", "").await.unwrap(), "a");
     let _b = silo("b").await;
-    a.stop(LIMIT).await;
+    a.stop(LIMIT).await.unwrap();
     assert_eq!(client.call(("T", "1"), "", "").timeout(LIMIT).await.unwrap(), "b");
 }
 
@@ -192,7 +192,7 @@ async fn a_client_without_messages_does_not_wait_for_a_silo_that_leaves() {
     };
     let slow = tokio::spawn(call(&of_b[0], "slow"));
     assert_eq!(call(&of_b[1], "quick").await.unwrap(), "b");
-    let stop = tokio::spawn(async move { b.stop(2 * LIMIT).await });
+    let stop = tokio::spawn(async move { b.stop(2 * LIMIT).await.unwrap() });
     a.watch().wait_for(|view| view.owner("T", &of_b[1]).unwrap() == a.id()).await.unwrap();
     // Enough calls for the leaving silo to close its links to new requests meanwhile.
     let moved = async {

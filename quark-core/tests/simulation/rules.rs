@@ -61,6 +61,8 @@ pub(crate) struct Seen {
 
 /// One-way requests have nobody to send them again, so they may move several times.
 const MAX_ONE_WAY_HOPS: u32 = 8;
+/// The room for one-way requests to one actor, in KiB.
+const ACTOR_WINDOW: usize = 512;
 /// Tolerance for calls that end after their timeout.
 const SLACK: Duration = Duration::from_millis(5);
 
@@ -80,8 +82,17 @@ impl Seen {
         broken
     }
 
+    /// Returns true for a one-way request that exceeds its actor's window together with those before it.
+    fn may_lack_room(&self, id: usize) -> bool {
+        let call = &self.calls[id];
+        let shares_window =
+            |other: &&Call| other.one_way && (other.caller, other.actor) == (call.caller, call.actor);
+        let units = self.calls[..=id].iter().filter(shares_window).map(|other| other.payload / 1024 + 1);
+        call.one_way && units.sum::<usize>() > ACTOR_WINDOW
+    }
+
     fn check_executions(&self, broken: &mut dyn FnMut(String)) {
-        let mut last = BTreeMap::new();
+        let (mut last, mut last_one_way) = (BTreeMap::new(), BTreeMap::new());
         for execution in &self.executions {
             let Execution { call: id, silo, hops, view, payload } = execution;
             let call = &self.calls[*id];
@@ -94,7 +105,10 @@ impl Seen {
             // Requests may only overtake each other when ownership moves: if they were forwarded, or routed with a
             // view later than the one at the time of the call.
             if *hops == 0 && *view == call.view {
-                let before = last.insert((call.caller, call.actor, *silo, *view), *id);
+                let key = (call.caller, call.actor, *silo, *view);
+                let of_one_way = call.one_way.then(|| last_one_way.insert(key, *id)).flatten();
+                // A one-way request that waits for room is not sent yet, and only others of its kind stay behind it.
+                let before = if self.may_lack_room(*id) { of_one_way } else { last.insert(key, *id) };
                 if let Some(before) = before.filter(|before| before > id) {
                     broken(format!("call {id} was handed over after call {before} by {silo:?}: {call:?}"));
                 }

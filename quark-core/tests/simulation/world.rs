@@ -133,7 +133,7 @@ impl World {
     pub(crate) fn leave(&mut self, id: &'static str, drain: Duration) -> Option<tokio::task::JoinHandle<()>> {
         let silo = self.silos.remove(id)?;
         self.log.note(format_args!("{id} leaves within {drain:?}"));
-        Some(tokio::spawn(async move { silo.stop(drain).await }))
+        Some(tokio::spawn(async move { drop(silo.stop(drain).await) }))
     }
 
     pub(crate) fn running(&self) -> Vec<&'static str> {

@@ -15,22 +15,19 @@ pub(crate) trait Stoppable: Send + Sync + 'static {
 
 impl Stoppable for Silo {
     async fn stop(&self, drain: Duration) -> Result<()> {
-        self.stop(drain).await;
-        Ok(())
+        self.stop(drain).await
     }
 }
 
 impl Stoppable for Client {
     async fn stop(&self, drain: Duration) -> Result<()> {
-        self.stop(drain).await;
-        Ok(())
+        self.stop(drain).await
     }
 }
 
 impl Stoppable for Transport {
     async fn stop(&self, drain: Duration) -> Result<()> {
-        self.stop(drain).await;
-        Ok(())
+        self.stop(drain).await
     }
 }
 

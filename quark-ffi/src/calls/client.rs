@@ -41,7 +41,7 @@ impl quark_client_t {
     }
 }
 
-/// Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
+/// Waits at most `drain_ms` (0: not at all) for calls in progress and for its one-way requests to arrive, then stops as described for
 /// `quark_silo_stop`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_client_stop(

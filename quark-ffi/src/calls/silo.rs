@@ -95,6 +95,8 @@ pub unsafe extern "C" fn quark_request_silo(request: *const quark_request_t) -> 
 /// with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
 /// later calls. Running tasks finish first. With `UINT64_MAX`, tasks and steps have no limit, and the rest has 10 s.
 ///
+/// If one-way requests are left undelivered, it stops and returns `QUARK_TIMEOUT`, with their number in the message.
+///
 /// Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
 /// stops after the callback has returned.
 #[unsafe(no_mangle)]
@@ -177,8 +179,8 @@ pub unsafe extern "C" fn quark_silo_call_async(
 }
 
 /// Sends a one-way request. Returns once it is queued on a live link to the owner or in the silo's own inbox.
-/// The handler gets it at most once; later failures are not reported. Blocks for at most `timeout_ms` (0: the
-/// default timeout).
+/// The handler gets it at most once; later failures are not reported. While the handler is behind, it waits for room, and
+/// fails with `QUARK_OVERLOADED` after `timeout_ms` (0: the default timeout).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_notify(
     silo: *const quark_silo_t,

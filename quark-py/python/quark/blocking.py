@@ -33,6 +33,7 @@ class _BlockingMethods(Base):
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds: by default that of the silo. Without one, running tasks and steps finish, and the rest has 10.
+        If one-way requests are left undelivered, it stops and then raises :class:`quark.QuarkTimeoutError` with their number.
         Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Ctrl-C ends everything
         immediately.

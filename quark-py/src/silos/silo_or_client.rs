@@ -291,8 +291,8 @@ impl SiloOrClient {
         run(py, bridge, async move {
             let _stopping = stopping.lock().await;
             match running.as_deref() {
-                Some(RunningNode::Silo(silo)) => silo.stop(drain).await,
-                Some(RunningNode::Client(client)) => client.stop(drain).await,
+                Some(RunningNode::Silo(silo)) => silo.stop(drain).await?,
+                Some(RunningNode::Client(client)) => client.stop(drain).await?,
                 None => {}
             }
             Ok(ReturnValue::Nothing)

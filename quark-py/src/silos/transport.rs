@@ -114,7 +114,7 @@ impl Transport {
         let transport = self.started.lock().expect("no panic while locked").clone();
         run(py, bridge, async move {
             if let Some(transport) = transport {
-                transport.stop(drain).await;
+                transport.stop(drain).await?;
             }
             Ok(ReturnValue::Nothing)
         })

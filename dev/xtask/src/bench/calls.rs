@@ -100,13 +100,17 @@ fn cases(library: &'static Library) -> [Case; 3] {
 pub(super) fn tables() -> Vec<Table> {
     let rate = |case| Figure::of(case, "rate");
     let headings = LOADS.map(|(heading, ..)| heading);
-    let mut table = Table::new("calls", headings.into_iter().chain(["processor time for a call"]));
+    let mut table =
+        Table::new("calls", headings.into_iter().chain(["processor time for a call", "`notify`"]));
     for library in LIBRARIES {
         let [alone, small, large] = cases(library);
         // One call makes no batch.
         let alone = if *library == BATCHES { Cell::Empty } else { Cell::Value(rate(alone)) };
         let others = [rate(small), rate(large), Figure::of(small, "processor_us")].map(Cell::Value);
-        table.row(library.label, [alone].into_iter().chain(others));
+        let one_way = Case { work: "notify", ..small.callers(1) };
+        let is_quark = matches!(library.kind, Kind::QuarkInC { .. } | Kind::QuarkInPython);
+        let one_way = if is_quark { Cell::Value(rate(one_way)) } else { Cell::Empty };
+        table.row(library.label, [alone].into_iter().chain(others).chain([one_way]));
     }
     let mut goals = Table::new(GOALS, COLUMNS_OF_GOALS);
     for (load, least) in [1.5, 1.0, 1.0].into_iter().enumerate() {
@@ -166,7 +170,7 @@ pub(super) fn measure(case: &Case, seconds: f64, program: impl Fn() -> Command) 
     server.arg("serve");
     let (server, address) = serve(server)?;
     callers.arg(address).args([server.id(), case.callers, case.size].map(|number| number.to_string()));
-    callers.arg(seconds.to_string());
+    callers.arg(seconds.to_string()).args(Some(case.work).filter(|work| *work == "notify"));
     call(callers, LIMIT)
 }
 

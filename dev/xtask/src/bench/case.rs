@@ -72,7 +72,7 @@ impl Case {
             // This is a median already.
             "task-wait" => 1,
             // These are compared with other software, and use both cores, so they vary most.
-            "call" | "job" => 5,
+            "call" | "notify" | "job" => 5,
             work if work.starts_with("task") || work.starts_with("transfer") => 5,
             _ => 3,
         }
@@ -82,7 +82,7 @@ impl Case {
     pub(super) fn seconds(&self) -> f64 {
         match self.work {
             "backlog" => 10.0,
-            "call" => 1.0,
+            "call" | "notify" => 1.0,
             "task-backlog" | "task-bulk" | "task-bulk-def" | "task-bulk-pool" => 2.5,
             "task-idle" | "task-rest" => 20.0,
             "task-rows" => 6.0,

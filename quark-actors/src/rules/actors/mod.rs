@@ -164,7 +164,8 @@ impl<O, T> Default for Actor<O, T> {
 impl<O: Clone, T> Actor<O, T> {
     // ---- The mailbox ---------------------------------------------------------------------------------------------
 
-    /// Adds a request to the mailbox, or refuses it. Loans and messages always find room, and take none from calls.
+    /// Adds a request to the mailbox, or refuses it. Loans, messages and one-way calls always find room, and take none from
+    /// calls: their senders are limited instead.
     pub(crate) fn accept(
         &mut self,
         cx: &mut Context<'_, O, T>,
@@ -176,12 +177,11 @@ impl<O: Clone, T> Actor<O, T> {
         let is_over = |waiting, taken| {
             waiting >= cx.options.mailbox || (waiting > 0 && taken + bytes > cx.options.mailbox_bytes)
         };
-        let is_full = is_over(waiting, self.waiting_bytes) && !purpose.is_guest() && {
-            let guests = self
-                .lifecycle
-                .queue()
-                .filter(|entry| entry.purpose().is_some_and(Purpose::is_guest))
-                .filter_map(Entry::request);
+        let is_guest = |request: &Request, purpose: &Purpose| purpose.is_guest() || request.is_one_way();
+        let is_full = is_over(waiting, self.waiting_bytes) && !is_guest(&request, &purpose) && {
+            let requests = self.lifecycle.queue().filter_map(|entry| entry.request().zip(entry.purpose()));
+            let guests =
+                requests.filter_map(|(request, purpose)| is_guest(request, purpose).then_some(request));
             let (count, size) =
                 guests.fold((0, 0), |(count, size), guest| (count + 1, size + guest.payload().len()));
             waiting -= count;

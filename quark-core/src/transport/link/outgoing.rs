@@ -13,7 +13,6 @@ use super::Link;
 use crate::transport::engine;
 use crate::transport::outbox::{Outbox, PartProgress, Piece};
 use crate::types::envelope::Envelope;
-use crate::types::error::{Error, ErrorKind};
 use crate::types::names::SiloId;
 
 /// The approximate limit on the bytes taken at a time, from the outbox and from the answers each. A higher limit would
@@ -106,21 +105,12 @@ impl Outgoing {
     fn take_requests(&mut self, outbox: &Arc<Outbox>) -> bool {
         let link = &self.link;
         let count = self.ready.len() + MAX_TAKEN_REQUESTS;
-        let mut expired = Vec::new();
-        let mut taken = outbox.take_small(link, count, MAX_TAKEN_BYTES, &mut self.ready, &mut expired);
+        let mut taken = outbox.take_small(link, count, MAX_TAKEN_BYTES, &mut self.ready);
         let small = !taken.is_empty();
         let max_part = link.max_part_bytes();
-        let large =
-            outbox.take_large(link, &mut self.large_progress, max_part, &mut self.ready, &mut expired);
+        let large = outbox.take_large(link, &mut self.large_progress, max_part, &mut self.ready);
         if !link.is_announced() {
             self.ready.iter_mut().for_each(|request| request.set_shape_aside());
-        }
-        if !expired.is_empty()
-            && let Some(engine) = link.engine.upgrade()
-        {
-            let message = format!("the request to silo {} was not sent before the deadline", link.peer);
-            let error = Error::new(ErrorKind::Timeout, message);
-            expired.into_iter().for_each(|request| engine.refuse_queued(request, error.clone()));
         }
         self.has_more |= !outbox.is_empty();
         match large {

@@ -43,15 +43,16 @@ impl Link {
         self.overloaded.load(Ordering::Acquire)
     }
 
-    /// Returns `true` if the reader must pause, because a plain peer has too many unread answers. The reader is
-    /// woken when the peer has read some. There is no pause for announced peers: two silos that both stopped
+    /// Returns `true` if the reader must pause, because a plain peer has too many unread answers, or too many one-way requests that
+    /// have not ended. The reader is woken when that changes. There is no pause for announced peers: two silos that both stopped
     /// reading would deadlock.
     pub(crate) fn pauses_reading(&self, cx: &Context<'_>) -> bool {
-        if self.is_announced() || !self.is_overloaded() {
+        let is_ahead = || self.is_overloaded() || self.owes_a_window();
+        if self.is_announced() || !is_ahead() {
             return false;
         }
         self.reader_waker.register(cx.waker());
-        self.is_overloaded()
+        is_ahead()
     }
 
     /// Replaces a reply with `OVERLOADED` if more than twice `answer_capacity` is unread.

@@ -27,7 +27,6 @@ impl Outbox {
         progress: &mut PartProgress,
         max_part: Option<usize>,
         into: &mut VecDeque<Box<Envelope>>,
-        expired: &mut Vec<QueuedRequest>,
     ) -> Piece {
         let mut state = self.lock();
         if !state.is_attached_to(link) {
@@ -40,7 +39,7 @@ impl Outbox {
         }
         if let Some(most) = max_part
             && let Some(part) = payload_parts::next_part(payload, progress.sent, most)
-            && request.deadline > Instant::now()
+            && !request.has_expired(Instant::now())
         {
             if part.is_empty() {
                 return Piece::Nothing;
@@ -59,14 +58,13 @@ impl Outbox {
         }
         let Some(checked) = link.check_message_size(&request.envelope) else { return Piece::Nothing };
         let Some(mut request) = state.pop_large() else { return Piece::Nothing };
-        drop(state);
         self.large.release(request.cost.units);
         if let Err(error) = checked {
             return Piece::Refused(request, error);
         }
         request.envelope.parts_bytes = progress.sent as u64;
         request.envelope.payload = request.envelope.payload.slice(progress.sent..);
-        into.extend(request.into_outgoing(Instant::now(), expired));
+        into.extend(request.into_outgoing(link, Instant::now()));
         Piece::Request(SentRanges { large: number..number + 1, ..SentRanges::default() })
     }
 }

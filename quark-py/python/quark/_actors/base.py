@@ -100,6 +100,7 @@ class Actor(Generic[StateT]):
     #: Seconds without a call after which an actor is deactivated.
     idle: ClassVar[Seconds] = 900.0
     #: The maximum number of queued calls per actor. Further calls raise :class:`quark.OverloadedError`.
+    #: One-way calls do not count, because their senders wait instead.
     mailbox: ClassVar[int] = 1024
     #: The actor's reaction to a failed turn.
     on_failure: "ClassVar[Literal['resume', 'restart', 'stop']]" = "resume"

@@ -37,6 +37,7 @@ class _AsyncMethods(Base):
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds: by default that of the silo. Without one, running tasks and steps finish, and the rest has 10.
+        If one-way requests are left undelivered, it stops and then raises :class:`quark.QuarkTimeoutError` with their number.
         Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Cancelling the task that waits for
         the stop ends everything immediately.
@@ -217,6 +218,8 @@ class _AsyncMethods(Base):
         metadata: Optional[Metadata] = None,
     ) -> None:
         """Sends a one-way request, which is delivered at most once. Returns as soon as it is queued on a live link.
+
+        While the handler is behind, it waits for room, and raises :class:`quark.OverloadedError` after ``timeout``.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         begun = self._native.notify(bridge(), message, timeout, current.get(), metadata)

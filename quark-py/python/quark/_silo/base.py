@@ -380,7 +380,7 @@ class SiloBase(Base):
                 :meth:`start` does not wait for them, :meth:`ready` does.
             default_timeout: The timeout of calls that specify none (default 30).
             max_payload: The maximum payload of requests and replies (by default that of :func:`quark.configure`, or 4 MiB).
-            inbox_capacity: The maximum number of queued and running requests per handler (default 65,536). More raise
+            inbox_capacity: The maximum number of queued and running calls per handler (default 65,536). More raise
                 :class:`quark.OverloadedError` at their callers.
             inbox_bytes: The maximum total payload of these requests (default 256 MiB).
             outbox_capacity: The maximum number of requests queued for one silo (default 16,384); each KiB of payload

@@ -21,6 +21,8 @@ def running(silo: "Silo") -> Iterator[None]:
             asyncio.run_coroutine_threadsafe(silo.start(), loop).result()
             yield
         finally:
-            asyncio.run_coroutine_threadsafe(silo.stop(), loop).result()
-            loop.call_soon_threadsafe(loop.stop)
-            thread.join()
+            try:
+                asyncio.run_coroutine_threadsafe(silo.stop(), loop).result()
+            finally:
+                loop.call_soon_threadsafe(loop.stop)
+                thread.join()
