@@ -88,7 +88,7 @@ class Reader:
             return grpc.aio.EOF
 
 
-class BlockingCall(grpc.RpcError):
+class BlockingCall(grpc.RpcError):  # type: ignore[misc]
     """A call that has ended. As in ``grpcio``, it is also its own exception."""
 
     def __init__(self, outcome: Outcome, deadline: float | None) -> None:
