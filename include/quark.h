@@ -2819,6 +2819,12 @@ bool quark_client_is_running(const quark_client_t *client);
 const char *quark_client_id(const quark_client_t *client);
 
 /**
+ * For typed bindings: says whether the next call or notification of this thread is made through the proxy of an actor, so that no
+ * fallback handler gets it. That call resets the mark; reset it yourself in case the call has failed early.
+ */
+void quark_mark_call_to_actor(bool is_marked);
+
+/**
  * Cancels a call. Its callback gets `QUARK_CANCELLED`, unless the outcome is already known. Returns whether
  * the call was still in progress; false for NULL. Any thread; never blocks.
  */
@@ -3008,7 +3014,7 @@ typedef struct quark_parts_t quark_parts_t;
 /**
  * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
  * limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
- * first part is read.
+ * first part is read. A reply that is not empty follows as the last part.
  *
  * Free `parts` with `quark_parts_free`, and `error` with `quark_error_free`.
  */

@@ -132,6 +132,13 @@ public:
 private:
     using End = std::function<void(Result<Bytes>)>;
 
+    /// Keeps the call that follows from fallback handlers.
+    struct ToActor {
+        ToActor() noexcept { quark_mark_call_to_actor(true); }
+        ToActor(const ToActor &) = delete;
+        ~ToActor() { quark_mark_call_to_actor(false); }
+    };
+
     struct Key {
         bool is_wanted = false;
         /// Without a value, Quark makes the key.
@@ -168,21 +175,25 @@ private:
     template <class C>
     static Result<Bytes> call_now(const void *caller, const Key &key, const std::string &id, std::string_view method, BytesView payload, Timeout timeout) {
         const auto &own = *static_cast<const Caller<C> *>(caller);
+        const ToActor marked;
         return key.is_wanted ? own.try_call_with_key(key.text, A::type_name, id, method, payload, timeout)
                              : own.try_call(A::type_name, id, method, payload, timeout);
     }
     template <class C>
     static Result<Parts> call_parts(const void *caller, const std::string &id, std::string_view method, BytesView payload, Timeout timeout) {
+        const ToActor marked;
         return static_cast<const Caller<C> *>(caller)->try_call_parts(A::type_name, id, method, payload, timeout);
     }
     template <class C>
     static void send(const void *caller, const Key &key, const std::string &id, std::string_view method, BytesView payload, Timeout timeout, End end) {
         const auto &own = *static_cast<const Caller<C> *>(caller);
+        const ToActor marked;
         key.is_wanted ? own.call_with_key_then(key.text, A::type_name, id, method, payload, timeout, std::move(end))
                       : own.call_then(A::type_name, id, method, payload, timeout, std::move(end));
     }
     template <class C>
     static Result<void> notify(const void *caller, const std::string &id, std::string_view method, BytesView payload, Timeout timeout) {
+        const ToActor marked;
         return static_cast<const Caller<C> *>(caller)->try_notify(A::type_name, id, method, payload, timeout);
     }
 

@@ -203,15 +203,16 @@ async def test_the_last_silo_runs_the_one_way_calls_that_it_has_accepted(quark_c
         assert await silo.actor(Counter, "1").add(0) == 50
 
 
-async def test_a_change_outside_of_a_turn_is_logged(quark_cluster, caplog):
+async def test_a_method_that_streams_fails_if_it_changes_its_state_outside_of_a_turn(quark_cluster):
     class Careless(quark.Actor[List[str]]):
         async def note(self, text: str) -> AsyncIterator[int]:
             self.state.append(text)
             yield len(self.state)
 
     async with quark_cluster.silo("a", actors=[Careless]) as silo:
-        assert [part async for part in silo.actor(Careless, "1").note("lost")] == [1]
-    assert "Careless.note has changed self.state outside of a turn" in caplog.text
+        for _ in range(2):
+            with pytest.raises(quark.HandlerFailedError, match=r"Careless\.note has changed self\.state outside of a turn"):
+                [part async for part in silo.actor(Careless, "1").note("lost")]
 
 
 async def test_a_timer_that_is_always_busy_does_not_keep_its_actor_alive(quark_cluster):

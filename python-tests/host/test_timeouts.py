@@ -135,6 +135,7 @@ async def test_a_silo_that_leaves_cancels_what_runs_at_the_end_of_its_drain_time
         began = time.monotonic()
         await silo.stop(drain=0.3)
         assert time.monotonic() - began >= 0.3 and Slow.log == ["hangs", "cancelled"]
+        await client.stop()  # Ends the wait for a next owner.
         with pytest.raises(expected, match=message):
             await call
 

@@ -52,6 +52,8 @@ async def a_fallback_handler_gets_neither_the_hand_over_of_the_last_silo_nor_a_c
         await until("only the gateway is left", lambda: len(gateway.silos()) == 1)
         with pytest.raises(quark.NoSiloError, match="fallback handler"):
             await gateway.actor("Probe", "ann", timeout=0.2, idempotency_key="b").run("add")
+        with pytest.raises(quark.NoSiloError, match="none came before the deadline"):
+            await gateway.actor("Probe", "ann", timeout=0.2).run("add")
         waiting = asyncio.ensure_future(gateway.actor("Probe", "ann", timeout=LIMIT, idempotency_key="b").run("add"))
         await stage.start("a")
         assert (Seen(*await waiting).count, received) == (2, [])

@@ -149,7 +149,7 @@ async def test_handlers_send_parts_or_yield_them() -> None:
 
     handlers = {"Sender": handle, "Giver": give, "Thread": give_on_thread}
     async with quark.Silo("a", membership="memory://parts-raw", handlers=handlers) as silo:
-        assert [part async for part in silo.call_stream("Sender", "1", "go")] == [b"0", b"1", b"2"]
+        assert [part async for part in silo.call_stream("Sender", "1", "go")] == [b"0", b"1", b"2", b"end"]
         assert [part async for part in silo.call_stream("Giver", "1", "go", b"x")] == [b"x", b"X"]
         assert [part async for part in silo.call_stream("Thread", "1", "go", b"x")] == [b"x"] * 5_000
 

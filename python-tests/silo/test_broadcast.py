@@ -20,7 +20,10 @@ def cache(request: quark.Request) -> bytes:
 async def test_each_silo_of_the_type_gives_its_reply_or_its_error(cluster_name: str) -> None:
     url = f"memory://{cluster_name}"
     async with contextlib.AsyncExitStack() as stack:
-        silos = [quark.Silo(name, membership=url, handlers={kind: cache}) for name, kind in zip("abc", ["Cache", "Cache", "Other"])]
+        silos = [
+            quark.Silo(name, membership=url, handlers={kind: cache})
+            for name, kind in zip("abc", ["Cache", "Cache", "Other"])
+        ]
         callers = [await stack.enter_async_context(one) for one in (*silos, quark.Client(membership=url))]
         await until("all see all", lambda: all(len(one.silos()) == 3 for one in callers))
         for caller in callers:
@@ -46,7 +49,9 @@ def test_a_broadcast_that_no_handler_can_get_raises(cluster_name: str) -> None:
         def count(self) -> int:
             return self.state
 
-    with blocking.Silo(membership=f"memory://{cluster_name}", handlers={"Cache": cache}, actors=[Till], max_payload=2048) as silo:
+    with blocking.Silo(
+        membership=f"memory://{cluster_name}", handlers={"Cache": cache}, actors=[Till], max_payload=2048
+    ) as silo:
         with pytest.raises(quark.NoSiloError, match="Cahce"):
             silo.broadcast("Cahce", "drop")
         with pytest.raises(quark.InvalidArgumentError, match=r'actor_type="Till".*only handlers'):

@@ -1,19 +1,18 @@
-"""Silos, clients and transports without remaining references are released in any state and order, with everything that
-they refer to. Each test runs in its own process with a timeout; the row numbers are those of dev/FAULTS.md."""
+"""Silos, clients and transports without remaining references are released in any order, with everything that
+they refer to, unless a silo still serves. Each test runs in its own process with a timeout; the row numbers are those of dev/FAULTS.md."""
 
 import pytest
 
 from support import ends_well
 from test_leaks import COMMON
 
-#: Silos are deliberately dropped without a stop.
+#: Clients are deliberately dropped without a stop.
 UNSTOPPED = ("-W", "ignore::ResourceWarning")
 
 OWNERS = {
     "never started": "pass",
     "started and stopped": "owner.silo.start(); owner.silo.stop()",
     "started, used and stopped": "owner.silo.start(); owner.silo.call('T', '1', ''); owner.silo.stop()",
-    "started and dropped": "owner.silo.start(); owner.silo.call('T', '1', '')",
 }
 
 
@@ -41,7 +40,7 @@ until_gone(*gone)
     )
 
 
-@pytest.mark.parametrize("life", ["pass", "await silo.start(); await silo.stop()", "await silo.start()"])
+@pytest.mark.parametrize("life", ["pass", "await silo.start(); await silo.stop()"])
 def test_row_32_a_coroutine_handler_that_refers_to_its_silo_is_collected(life: str):
     ends_well(
         COMMON
@@ -115,55 +114,6 @@ assert sorted(dropped) == [(n, i) for n in range(100) for i in range(3)]
     )
 
 
-@pytest.mark.parametrize("membership", ["memory://lives", "gossip://127.0.0.1:0"])
-@pytest.mark.parametrize("kind", ["blocking", "asyncio"])
-def test_row_32_a_silo_dropped_without_a_stop_ends_with_a_warning(kind: str, membership: str):
-    """The port of the silo refuses connections, and other silos see the silo leave."""
-    ends_well(
-        COMMON
-        + f"""
-import logging, socket, warnings
-
-logging.disable(logging.WARNING)  # With gossip, the other silo may first log that connections are refused.
-
-def echo(request):
-    return request.payload
-
-def dropped_blocking(url):
-    silo = blocking.Silo("dropped", membership=url, handler=echo)
-    silo.start()
-    assert silo.call("T", "1", "", b"x") == b"x"
-    return silo.endpoint
-
-async def dropped_asyncio(url):
-    silo = quark.Silo("dropped", membership=url, handler=echo)
-    await silo.start()
-    assert await silo.call("T", "1", "", b"x") == b"x"
-    return silo.endpoint
-
-def refuses(endpoint):
-    host, port = endpoint.rsplit(":", 1)
-    try:
-        socket.create_connection((host, int(port)), timeout=5).close()
-    except ConnectionError:  # Refused, or reset if the port was closed meanwhile.
-        return True
-    return False
-
-with blocking.Silo("other", membership="{membership}", handler=echo) as other:
-    seed = other.silos()[0].labels.get("quark.gossip")
-    url = f"gossip://127.0.0.1:0?seed={{seed}}" if seed else "{membership}"
-    with warnings.catch_warnings(record=True) as said:
-        warnings.simplefilter("always")
-        endpoint = dropped_blocking(url) if "{kind}" == "blocking" else asyncio.run(dropped_asyncio(url))
-        gc.collect()
-    until(lambda: refuses(endpoint))
-    until(lambda: [silo.silo_id for silo in other.silos()] == ["other"])
-    assert [warning.category for warning in said] == [ResourceWarning], said
-    assert "dropped" in str(said[0].message), said[0]
-"""
-    )
-
-
 def test_row_32_dropping_an_unstarted_or_stopped_object_causes_no_warning():
     ends_well(
         COMMON
@@ -198,6 +148,8 @@ def test_row_32_a_client_dropped_without_a_stop_fails_its_calls():
     ends_well(
         COMMON
         + """
+import warnings
+
 entered = []
 
 async def never(request):
@@ -212,8 +164,11 @@ async def main():
         future, handle = client._native.call(quark._runtime.event_loop.bridge(), message, None, False, None)
         while not entered:
             await asyncio.sleep(0.001)
-        del client
-        gc.collect()
+        with warnings.catch_warnings(record=True) as said:
+            warnings.simplefilter("always")
+            del client
+            gc.collect()
+        assert [warning.category for warning in said] == [ResourceWarning], said
         try:
             await asyncio.wait_for(future, 10)
         except quark.QuarkError as error:

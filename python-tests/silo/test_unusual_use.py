@@ -57,7 +57,7 @@ def test_row_8_endless_recursion_of_a_plain_handler_is_refused():
         return host.call("T", request.actor_id, "", b"", timeout=LIMIT)
 
     with blocking.Silo("a", membership="memory://recursion", handler=calling) as host:
-        with pytest.raises(quark.HandlerFailedError, match="REENTRANT"):
+        with pytest.raises(quark.HandlerFailedError, match="calls itself without end"):
             host.call("T", "own", "", b"", timeout=LIMIT)
         assert len(depths) > 10
 

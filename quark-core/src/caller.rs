@@ -371,6 +371,14 @@ impl Message {
         self
     }
 
+    /// Marks it as made through the proxy of an actor, so that no fallback handler gets it. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_actor(mut self) -> Self {
+        self.envelope.to_actor = true;
+        self
+    }
+
     /// Sets the correlation id. Default: that of the request being handled, or a new one.
     #[must_use]
     pub fn correlation_id(mut self, id: impl Into<Text>) -> Self {

@@ -499,3 +499,20 @@ async fn a_fallback_handler_gets_no_request_of_quark_itself_even_from_a_sender_t
     assert_eq!((error.kind(), error.delivered()), (ErrorKind::NoHandler, Delivered::No), "{error}");
     assert!(error.message().contains("a fallback handler does not take quark.take"), "{error}");
 }
+
+#[tokio::test]
+async fn a_broadcast_has_the_outcome_of_each_silo_whose_requests_know_it() -> quark_core::Result<()> {
+    let own_id =
+        |request: quark_core::Request| async move { Ok(request.silo().expect("a silo").id().to_string()) };
+    let start = |id| {
+        Silo::builder(id)
+            .membership("memory://broadcast".parse().unwrap())
+            .handler_for("Cache", own_id)
+            .start()
+    };
+    let (_a, b) = (start("a").await?, start("b").await?);
+    let replies = b.broadcast("Cache", "drop", "").await?;
+    let replies: Vec<_> = replies.iter().map(|(id, reply)| (id.as_str(), reply.as_deref().ok())).collect();
+    assert_eq!(replies, [("a", Some(&b"a"[..])), ("b", Some(&b"b"[..]))]);
+    Ok(())
+}

@@ -39,7 +39,7 @@ fn run_under_valgrind(program: &Path) {
     }
     let mut valgrind = Command::new("timeout");
     valgrind.args([HANG_LIMIT, "valgrind", "--quiet", "--error-exitcode=99", "--leak-check=full"]);
-    valgrind.args(["--errors-for-leak-kinds=definite,indirect", "--fair-sched=yes"]);
+    valgrind.args(["--errors-for-leak-kinds=definite,indirect", "--fair-sched=yes", "--max-threads=2000"]);
     if tree_under_test().is_some() {
         // Optimised code branches on unused bytes of enums, without effect on the result.
         valgrind.arg("--undef-value-errors=no");
@@ -101,6 +101,7 @@ programs! {
     parts_in_c: "quark-ffi/tests/c/parts.c", "cc", "c11";
     one_way_in_c: "quark-ffi/tests/c/one_way.c", "cc", "c11";
     pressure_in_c: "quark-ffi/tests/c/pressure.c", "cc", "c11";
+    services_in_c: "quark-ffi/tests/c/services.c", "cc", "c11";
     stops_in_c: "quark-ffi/tests/c/stops.c", "cc", "c11";
     membership_and_transport_without_a_silo_in_c: "quark-ffi/tests/c/standalone.c", "cc", "c11";
     exceptions_in_cpp: "quark-ffi/tests/cpp/exceptions.cpp", "c++", "c++20" "c++17";

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use quark_core::{Call, Caller, Error, ErrorKind, PartStream, Result, Text};
+use quark_core::{Call, Caller, Error, ErrorKind, Message, PartStream, Result, Text};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -75,7 +75,8 @@ impl ActorRef {
 
     fn prepare(&self, method: &str, names: &[&str], arguments: &impl Serialize) -> Result<Call> {
         let actor = (self.actor_type.clone(), self.id.clone());
-        let call = self.caller.call(actor, method, encode_arguments(names, arguments)?).encoding(JSON);
+        let message = Message::new(actor, method, encode_arguments(names, arguments)?).encoding(JSON);
+        let call = self.caller.call_message(message.to_actor());
         let call = self.key.iter().cloned().fold(call, Call::idempotency_key);
         Ok(if self.retries { call.retry() } else { call })
     }
@@ -117,7 +118,7 @@ impl ActorRef {
         if let Some(timeout) = self.timeout {
             call = call.timeout(timeout);
         }
-        let stream = call.parts().begin()?;
+        let stream = call.parts().with_reply().begin()?;
         Ok(Parts { stream, method: format!("{}.{method}", self.actor_type), of: PhantomData })
     }
 

@@ -34,6 +34,7 @@ pub struct PartStream {
     poll: Option<PendingPoll>,
     failing_since: Option<Instant>,
     accepts_plain_reply: bool,
+    is_reply_a_part: bool,
 }
 
 enum StreamState {
@@ -134,6 +135,7 @@ impl PartStream {
             poll: None,
             failing_since: None,
             accepts_plain_reply: false,
+            is_reply_a_part: false,
         }
     }
 
@@ -141,6 +143,13 @@ impl PartStream {
     #[must_use]
     pub fn or_whole(mut self) -> Self {
         self.accepts_plain_reply = true;
+        self
+    }
+
+    /// Has a reply that is not empty follow as the last part, for a reader that does not look at [`reply`](Self::reply).
+    #[must_use]
+    pub fn with_reply(mut self) -> Self {
+        self.is_reply_a_part = true;
         self
     }
 
@@ -182,9 +191,12 @@ impl PartStream {
         Ok(std::mem::take(&mut self.ready).into())
     }
 
-    /// Converts to a [`Stream`] of the parts, for the combinators of other crates. It ends after an error.
+    /// Converts to a [`Stream`] of the parts, for the combinators of other crates. A reply that is not empty is the last. It ends
+    /// after an error.
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes>> + Send {
-        stream::try_unfold(self, async |mut parts| Ok(parts.next().await?.map(|part| (part, parts))))
+        stream::try_unfold(self.with_reply(), async |mut parts| {
+            Ok(parts.next().await?.map(|part| (part, parts)))
+        })
     }
 
     /// Returns the reply that followed the last part; `None` before the end.
@@ -206,6 +218,9 @@ impl PartStream {
     async fn fill(&mut self) -> Result<()> {
         while self.ready.is_empty() {
             if let StreamState::Ended(end) = &self.state {
+                if std::mem::take(&mut self.is_reply_a_part) {
+                    self.ready.extend(end.iter().filter(|reply| !reply.is_empty()).cloned());
+                }
                 return end.as_ref().map(drop).map_err(Clone::clone);
             }
             self.request_parts();

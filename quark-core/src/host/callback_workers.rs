@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 
-use super::blocked_callbacks::{BlockingPool, MAX_BLOCKED, POOL};
+use super::blocked_callbacks::{BlockingPool, Fate, MAX_BLOCKED, MAX_NESTED, POOL, pool_is_full};
 use super::callback_batches::{Grouping, LONGEST_BATCH};
 use super::drive_backoff::{DriveBackoff, MAX_WORKER_ABSENCE};
 use super::lead_worker::{Lead, SHORT_PER_BATCH};
@@ -66,6 +66,8 @@ struct WorkerPool<T> {
     /// The signal mask with which callbacks run.
     signals: SignalMask,
     refuse: OnceLock<fn(T, Error)>,
+    /// Takes an item of a crowded pool, and whether that is full.
+    fate: OnceLock<fn(&T, bool) -> Fate>,
     refusals: LogThrottle,
     state: Mutex<PoolState<T>>,
     items_available: Condvar,
@@ -86,6 +88,8 @@ struct PoolState<T> {
     /// The process to which the threads belong.
     origin: ProcessGeneration,
     queue: VecDeque<T>,
+    /// The items that [wait](Fate::Waits). They are older than those of the queue.
+    deferred: VecDeque<T>,
     /// Threads waiting for an item.
     idle: usize,
     /// Number of threads, idle ones included, except those blocked in a call.
@@ -118,6 +122,7 @@ impl<T> PoolState<T> {
         Self {
             origin: ProcessGeneration::current(),
             queue: VecDeque::new(),
+            deferred: VecDeque::new(),
             idle: 0,
             active: 0,
             blocked: 0,
@@ -135,9 +140,30 @@ impl<T> PoolState<T> {
         }
     }
 
+    fn are_deferred_due(&self) -> bool {
+        !self.deferred.is_empty() && self.blocked < MAX_BLOCKED
+    }
+
+    /// Returns true if there are items that a worker can take now.
+    fn has_items(&self) -> bool {
+        !self.queue.is_empty() || self.are_deferred_due()
+    }
+
+    /// Defers the first items of the queue, or moves them to `refused`, up to one that may run.
+    fn thin_out(&mut self, fate: fn(&T, bool) -> Fate, refused: &mut Vec<T>) {
+        let is_full = self.blocked >= MAX_NESTED;
+        while let Some(item) = self.queue.pop_front() {
+            match fate(&item, is_full) {
+                Fate::Runs => return self.queue.push_front(item),
+                Fate::Waits => self.deferred.push_back(item),
+                Fate::IsRefused => refused.push(item),
+            }
+        }
+    }
+
     /// Returns true if items are queued and no worker is responsible for them.
     fn needs_worker(&self) -> bool {
-        !self.queue.is_empty() && (self.closed || !self.lead.is_taken() && !self.is_batch_beginning)
+        self.has_items() && (self.closed || !self.lead.is_taken() && !self.is_batch_beginning)
     }
 }
 
@@ -194,6 +220,7 @@ impl<T: Send + 'static> Workers<T> {
             hooks,
             signals: SignalMask::of_current_thread(),
             refuse: OnceLock::new(),
+            fate: OnceLock::new(),
             refusals: LogThrottle::default(),
             state: Mutex::new(PoolState::new(false)),
             items_available: Condvar::new(),
@@ -210,6 +237,16 @@ impl<T: Send + 'static> Workers<T> {
     pub fn refusing(self, refuse: fn(T, Error)) -> Self {
         let _ = self.0.refuse.set(refuse);
         self
+    }
+
+    /// Has a crowded pool decide about each item before it begins, instead of failing its blocking calls. `fate` also learns whether
+    /// the pool is full. Needs [`refusing`](Self::refusing).
+    #[must_use]
+    pub fn when_crowded(self, fate: fn(&T, bool) -> Fate) -> Self {
+        let _ = self.0.fate.set(fate);
+        // The callbacks that have begun may all block yet.
+        let most = MAX_NESTED + MAX_BLOCKED + self.0.threads;
+        self.blocking_up_to(most)
     }
 
     /// Sets the number of callbacks that may block in calls at once, instead of 256.
@@ -254,7 +291,8 @@ impl<T: Send + 'static> Workers<T> {
     /// Returns the number of queued items.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.lock().queue.len()
+        let state = self.0.lock();
+        state.queue.len() + state.deferred.len()
     }
 
     /// Returns true if no items are queued.
@@ -329,7 +367,7 @@ impl<T: Send + 'static> WorkerPool<T> {
 
     /// Asks the watchdog to check the lead worker's progress if items are waiting.
     fn watch_lead(&self, state: &mut PoolState<T>) {
-        if state.lead.is_taken() && !state.queue.is_empty() && !state.is_check_pending {
+        if state.lead.is_taken() && state.has_items() && !state.is_check_pending {
             state.is_check_pending = wakeups::wake_at_next_check(Arc::new(LeadCheck(self.this.clone())));
             if !state.is_check_pending {
                 state.lead.revoke();
@@ -416,15 +454,29 @@ impl<T: Send + 'static> WorkerPool<T> {
     fn next(&self, items: &mut Vec<T>, is_first_of_batch: bool) -> bool {
         let mut state = self.lock();
         self.set_busy(&mut state, false);
+        let mut refused = Vec::new();
         // After a blocking call there may be one thread too many.
         if state.active <= self.limit(&state) {
-            self.grouping.take(&mut state.queue, items);
+            if state.blocked >= MAX_BLOCKED
+                && let Some(fate) = self.fate.get()
+            {
+                state.thin_out(*fate, &mut refused);
+            }
+            let from = if state.are_deferred_due() { &mut state.deferred } else { &mut state.queue };
+            self.grouping.take(from, items);
         }
         self.set_busy(&mut state, !items.is_empty());
         if is_first_of_batch && std::mem::take(&mut state.is_batch_beginning) {
             // These items may block, so the wake-up must not wait for the end of any batch.
             state.wakeup_pending = false;
             self.call_worker(state, |this| Wake::wake(&*this));
+        } else {
+            drop(state);
+        }
+        if !refused.is_empty()
+            && let Some(refuse) = self.refuse.get()
+        {
+            refused.into_iter().for_each(|item| refuse(item, pool_is_full()));
         }
         !items.is_empty()
     }
@@ -433,7 +485,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     fn wait_for_items(&self, between: &mut BetweenDrives) -> bool {
         let mut state = self.lock();
         loop {
-            if state.active > self.limit(&state) || (state.closed && state.queue.is_empty()) {
+            if state.active > self.limit(&state) || (state.closed && !state.has_items()) {
                 state.active -= 1;
                 // This thread may have been woken for an item.
                 self.ensure_worker(state);

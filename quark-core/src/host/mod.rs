@@ -28,7 +28,7 @@ pub use crate::requests::early_answer::EarlyAnswer;
 pub use crate::requests::per_actor_order::Starters;
 #[doc(hidden)]
 pub use crate::requests::recorder::{Asked, Asker, Recall, Recorder, Recording, Recordings};
-pub use blocked_callbacks::callback_is_ending;
+pub use blocked_callbacks::{Fate, callback_is_ending, is_worker_thread};
 pub use callback_batches::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};
 pub use event_loop_queue::Mailbox;

@@ -68,12 +68,13 @@ impl PartsTable {
     }
 
     /// Lets the handler of a request answer in parts.
-    /// `first` is the response to the request, without its payload.
+    /// `first` is the response to the request, without its payload. `is_typed` says that the handler encodes its results.
     pub(crate) fn accept(
         self: &Arc<Self>,
         route: ReplyRoute,
         first: Box<Envelope>,
         deadline: Instant,
+        is_typed: bool,
     ) -> Arc<AnswerInParts> {
         let message_id = first.message_id.clone();
         let answer = Arc::new(AnswerInParts {
@@ -81,6 +82,7 @@ impl PartsTable {
             table: self.clone(),
             route,
             deadline,
+            is_typed,
             state: Mutex::new(AnswerState { first: Some(first), ..AnswerState::default() }),
             changed: watch::Sender::default(),
         });
@@ -176,6 +178,7 @@ pub(crate) struct AnswerInParts {
     route: ReplyRoute,
     /// The time until which the caller waits for the first part.
     deadline: Instant,
+    is_typed: bool,
     state: Mutex<AnswerState>,
     /// Notified when the send buffer has capacity, and when the stream is closed.
     changed: watch::Sender<()>,
@@ -360,6 +363,10 @@ impl ReplySink for AnswerInParts {
 
     /// The handler has replied or failed, which ends the stream.
     fn answer(self: Arc<Self>, _token: u64, mut response: Box<Envelope>) {
+        // A method that returns nothing has no reply, which its caller would take for a part.
+        if self.is_typed && matches!(shaped::data(&response.response_payload), b"null" | b"\xC0") {
+            response.response_payload.clear();
+        }
         let mut state = self.lock();
         let watchers = std::mem::take(&mut state.on_closed);
         if state.first.take().is_some() {

@@ -1,5 +1,5 @@
-//! Decides what a fallback handler never gets: Quark's own requests, and calls with a key. Such a handler is on the ring of each type
-//! that no silo runs as actors, so it would otherwise answer for actors whose silos are down.
+//! Decides what a fallback handler never gets: Quark's own requests, calls with a key, and those through the proxy of an actor.
+//! Such a handler is on the ring of each type that no silo runs as actors, so it would otherwise answer for actors whose silos are down.
 //!
 //! The sender applies the rule, so that its call fails with `NO_SILO` as it would without such a handler. The receiver applies it too, because
 //! a sender with a static list does not know what a silo runs.
@@ -12,7 +12,9 @@ use crate::types::names::{INTERNAL_PREFIX, TYPES_OF_EVERY_SILO};
 /// Returns true if a fallback handler may get this request.
 #[inline]
 pub(crate) fn may_take(request: &Envelope) -> bool {
-    !request.method_name.starts_with(INTERNAL_PREFIX) && CallKey::split(&request.encoding).is_none()
+    !request.to_actor
+        && !request.method_name.starts_with(INTERNAL_PREFIX)
+        && CallKey::split(&request.encoding).is_none()
 }
 
 /// Returns true if the request must not be sent to this silo, because only its fallback handler could get it. An entry of a static list
@@ -27,8 +29,11 @@ pub(crate) fn bars(silo: &SiloInfo, request: &Envelope) -> bool {
 
 /// Returns the message of the error for a request that only a fallback handler could have got.
 pub(crate) fn refusal(request: &Envelope) -> String {
-    let what =
-        if CallKey::split(&request.encoding).is_some() { "a call with a key" } else { &request.method_name };
+    let what = match CallKey::split(&request.encoding) {
+        Some(_) => "a call with a key",
+        None if request.to_actor => "a call through an actor's proxy",
+        None => &request.method_name,
+    };
     format!(
         "no silo runs the actor type {:?}, and a fallback handler does not take {what}",
         &*request.actor_type

@@ -173,7 +173,7 @@ impl Inbox {
         )?;
         request.set_admission(admission, &*entry.handler);
         request.settle_shapes(entry.reads_shapes);
-        request.accept_parts(&self.parts);
+        request.accept_parts(&self.parts, entry.reads_shapes);
         Ok(entry)
     }
 }

@@ -136,14 +136,14 @@ impl Request {
     }
 
     /// Lets the handler answer in parts, if the caller reads them. The call's deadline applies only to the first part.
-    pub(crate) fn accept_parts(&mut self, table: &Arc<PartsTable>) {
+    pub(crate) fn accept_parts(&mut self, table: &Arc<PartsTable>, is_typed: bool) {
         let Some(encoding) = self.0.envelope.encoding.strip_suffix(WANTS_PARTS).filter(|_| self.0.awaited)
         else {
             return;
         };
         self.0.envelope.encoding = encoding.into();
         let (first, deadline) = (self.response_head(), self.0.deadline);
-        let answer = table.accept(self.0.reply_route.clone(), first, deadline);
+        let answer = table.accept(self.0.reply_route.clone(), first, deadline, is_typed);
         self.0.reply_route = ReplyRoute::new(answer);
         self.0.deadline = deadline + MAX_TIMEOUT;
     }

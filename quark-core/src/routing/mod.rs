@@ -11,3 +11,4 @@ mod peer_lookup;
 pub(crate) mod placement;
 pub(crate) mod router;
 pub(crate) mod step_keys;
+mod vacancies;

@@ -23,6 +23,7 @@ use super::ownership::{OwnershipWatch, OwnershipWatches, ServingState, resolve_r
 use super::peer_lookup::Routes;
 use super::placement::{Placements, check_not_in_policy};
 use super::step_keys::StepKeys;
+use super::vacancies::Vacancies;
 use crate::membership::{Membership, MembershipEvent, View};
 use crate::metrics::Stopwatch;
 use crate::requests::fallback;
@@ -116,7 +117,7 @@ impl Router {
         actors: Vec<String>,
     ) -> Arc<Self> {
         let view = membership.view();
-        let routes = ArcSwap::from_pointee(Routes::new(view.clone(), engine.local()));
+        let routes = ArcSwap::from_pointee(Routes::new(view.clone(), engine.local(), Vacancies::default()));
         Arc::new_cyclic(|this: &Weak<Self>| Self {
             this: this.clone(),
             host_data: std::sync::Mutex::default(),
@@ -169,6 +170,7 @@ impl Router {
     /// actors that it does not own.
     pub(crate) fn set_leaving(&self) {
         self.leaving.store(true, Ordering::Release);
+        self.routes.load().vacancies.close(&self.engine);
         self.update_ownership();
     }
 
@@ -184,6 +186,7 @@ impl Router {
     /// Ends everything immediately, without notifying other silos.
     pub(crate) fn abort(&self) {
         self.engine.abort();
+        self.routes.load().vacancies.close(&self.engine);
         self.one_way_forwards.close();
         self.held.close();
         self.membership.abort();
@@ -270,7 +273,16 @@ impl Router {
             true => Err(Error::new(ErrorKind::NoSilo, fallback::refusal(envelope))),
             false => Ok(chosen),
         });
-        let chosen = chosen.map_err(|error| self.explain_waiting(error, &routes.view, actor_type))?;
+        let chosen = match chosen {
+            Ok(chosen) => chosen,
+            Err(error) => {
+                // A silo that leaves may be the one that its calls would wait for.
+                let may_wait =
+                    error.kind() == ErrorKind::NoSilo && !self.is_leaving() && self.engine.is_running();
+                let vacancy = routes.vacancies.of(envelope).filter(|_| may_wait).map(Destination::Remote);
+                return vacancy.ok_or_else(|| self.explain_waiting(error, &routes.view, actor_type));
+            }
+        };
         envelope.view_version = routes.view.version();
         envelope.anywhere = !self.placements.is_by_ring(actor_type);
         if *chosen == *self.engine.local() {
@@ -724,7 +736,9 @@ impl Router {
     /// Applies a new view. Requests are routed according to it from now on, including those not sent yet.
     pub(crate) fn set_view(&self, view: Arc<View>) {
         self.engine.set_incarnation(self.membership.incarnation());
-        let before = self.routes.swap(Arc::new(Routes::new(view.clone(), self.engine.local())));
+        let vacancies = self.routes.load().vacancies.next(&view, &self.engine);
+        let before = self.routes.swap(Arc::new(Routes::new(view.clone(), self.engine.local(), vacancies)));
+        before.vacancies.close(&self.engine);
         for event in view.events_since(&before.view) {
             if before.view.version() > 0 {
                 self.engine.metrics().events.add("membership", event.to_string());

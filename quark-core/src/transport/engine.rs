@@ -353,6 +353,13 @@ impl Engine {
         peer
     }
 
+    /// Creates a peer that never gets a link. Requests wait in its outbox until it is retired, or end with `error` at their deadlines.
+    pub(crate) fn vacancy(&self, error: Error) -> Arc<Peer> {
+        let peer = Peer::new(self.local.clone(), self.config.outbox_capacity, self.epochs.clone());
+        peer.outbox.set_link_error(Some(error));
+        peer
+    }
+
     /// Updates the endpoint of a known silo.
     pub(crate) fn update_peer(&self, info: &SiloInfo) {
         if let Some(peer) = self.peer(info.silo_id.as_str()) {
@@ -391,7 +398,8 @@ impl Engine {
         self.retire_peer(peer);
     }
 
-    fn retire_peer(&self, peer: &Peer) {
+    /// Resends its queued requests elsewhere, and all that come later.
+    pub(crate) fn retire_peer(&self, peer: &Peer) {
         peer.retire();
         let requests = peer.outbox.drain();
         self.with_receiver(|receiver| receiver.resend(requests));
@@ -578,7 +586,7 @@ impl Engine {
         peer.want_link();
         match tokio::time::timeout_at(deadline, peer.outbox.until_linked()).await {
             Ok(result) => result,
-            Err(_) => Err(no_link_error(peer)),
+            Err(_) => Err(peer.outbox.no_link_error()),
         }
     }
 
@@ -587,7 +595,7 @@ impl Engine {
         match peer.outbox.link_error().filter(is_permanent) {
             _ if !self.is_running() => not_running(),
             Some(error) => error,
-            None => no_link_error(peer),
+            None => peer.outbox.no_link_error(),
         }
     }
 
@@ -679,7 +687,7 @@ impl Engine {
     }
 
     fn request_link(&self, peer: &Arc<Peer>) {
-        if !peer.has_address_or_link() {
+        if !peer.has_address_or_link() && peer.outbox.link_error().is_none() {
             peer.outbox.set_link_error(Some(Error::new(ErrorKind::Unreachable, "its endpoint is not known")));
         }
         peer.notify();
@@ -931,11 +939,6 @@ fn no_capacity_error(peer: &Peer) -> Error {
             format!("the queue to silo {} was full until the deadline", peer.id),
         )
     } else {
-        no_link_error(peer)
+        peer.outbox.no_link_error()
     }
-}
-
-fn no_link_error(peer: &Peer) -> Error {
-    let reason = peer.outbox.link_error().map(|error| format!(": {}", error.message())).unwrap_or_default();
-    Error::new(ErrorKind::Unreachable, format!("no link to silo {} before the deadline{reason}", peer.id))
 }

@@ -30,7 +30,7 @@ use super::permanent_errors::is_permanent;
 use super::reconnect_order::EpochCounter;
 use crate::requests::credit::Credit;
 use crate::types::envelope::Envelope;
-use crate::types::error::{Error, Result};
+use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
 /// A request waiting to be sent.
@@ -231,6 +231,18 @@ impl Outbox {
     /// The last connection error, while there is no link.
     pub(crate) fn link_error(&self) -> Option<Error> {
         self.link_error.lock().expect("no panic while locked").clone()
+    }
+
+    /// The error for a request that no link has taken by its deadline.
+    pub(crate) fn no_link_error(&self) -> Error {
+        let reason = match self.link_error() {
+            Some(of_vacancy) if of_vacancy.kind() == ErrorKind::NoSilo => return of_vacancy,
+            error => error.map(|error| format!(": {}", error.message())).unwrap_or_default(),
+        };
+        Error::new(
+            ErrorKind::Unreachable,
+            format!("no link to silo {} before the deadline{reason}", self.peer),
+        )
     }
 
     pub(crate) fn capacity(&self) -> u32 {

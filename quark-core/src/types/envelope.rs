@@ -102,6 +102,8 @@ pub struct Envelope {
     pub encoding: Text,
     /// True for the call of a job's step, which the job may repeat for days.
     pub of_step: bool,
+    /// True for a request through the proxy of an actor, which no fallback handler gets.
+    pub to_actor: bool,
     /// Errors only: the number of the [`HandlerCode`]; 0 if the handler has given none.
     pub handler_code: i32,
     /// Requests only: strings that the caller sends beside the payload.
@@ -239,6 +241,7 @@ impl Envelope {
         self.chain.clear();
         self.encoding.clear();
         self.of_step = false;
+        self.to_actor = false;
         self.handler_code = 0;
         self.metadata.0.clear();
         self.returned = false;
@@ -376,6 +379,7 @@ mod tests {
             returned: true,
             refused: true,
             of_step: true,
+            to_actor: true,
             handler_code: 5,
             metadata: Metadata::default().with("k", "v").unwrap(),
             target: Some(Box::new("a".parse().unwrap())),

@@ -47,6 +47,8 @@ async fn row_10_each_of_10_000_calls_ends_once_when_the_silo_stops_by_its_drain_
         .collect();
     until("some calls are answered", || ends.load(Ordering::SeqCst) > 1000).await;
     silo.stop(Duration::from_secs(1)).await.unwrap();
+    // Ends the wait for a next silo.
+    client.stop(LIMIT).await.unwrap();
     let mut replies = 0;
     for call in calls {
         match call.await.unwrap() {

@@ -269,6 +269,12 @@ impl QueuedTurn for quark_turn_t {
         matches!(self.job, TurnTask::Shared(_))
     }
 
+    fn is_plain_call(&self) -> bool {
+        let is_awaited =
+            matches!(&self.kind, TurnKind::Request { request, .. } if !request.request.is_one_way());
+        is_awaited && self.job.operation().is_none()
+    }
+
     fn refuse(self: Box<Self>, error: Error) {
         quark_turn_t::refuse(self, error);
     }

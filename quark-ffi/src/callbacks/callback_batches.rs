@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use quark_core::host::{self, Grouping, RequestScope};
+use quark_core::host::{self, Fate, Grouping, RequestScope};
 use quark_core::{Envelope, Error, Request, Result};
 use smallvec::SmallVec;
 
@@ -95,6 +95,9 @@ pub(crate) trait QueuedTurn: Send {
     /// Returns true for the code of a job, which may block for long.
     fn is_job(&self) -> bool;
 
+    /// Returns true if its caller waits for it, and nothing else depends on it.
+    fn is_plain_call(&self) -> bool;
+
     /// Called if no thread can be started for the turn.
     fn refuse(self: Box<Self>, error: Error);
 }
@@ -134,6 +137,20 @@ impl CallbackTask {
                 Self::Ending { target: EndingTarget::Batch(..), token: other, .. },
             ) => token.as_ref().is_of_same_host(other.as_ref()),
             _ => false,
+        }
+    }
+
+    /// Decides about the task while many callbacks block.
+    pub(crate) fn fate(&self, is_full: bool) -> Fate {
+        match self {
+            Self::Request { callback, request, .. } => match callback.function {
+                RequestFn::Each(_) => Fate::of(request, is_full),
+                // Its calls inherit nothing by which to tell them.
+                RequestFn::Batch(_) => Fate::of_nested(request, is_full),
+            },
+            // No turn waits, because a call that a blocked one has made may be behind it in its mailbox.
+            Self::Turn { turn, .. } if is_full && turn.is_plain_call() => Fate::IsRefused,
+            _ => Fate::Runs,
         }
     }
 

@@ -61,7 +61,8 @@ impl CallbackExecutor {
         match event_loop {
             None => Self::Threads(
                 Workers::grouped("quark-handler", threads, CallbackTask::grouping(), CallbackTask::run)
-                    .refusing(CallbackTask::refuse),
+                    .refusing(CallbackTask::refuse)
+                    .when_crowded(CallbackTask::fate),
             ),
             Some(event_loop) => Self::Loop(event_loop.clone()),
         }

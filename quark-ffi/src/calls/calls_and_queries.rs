@@ -1,6 +1,7 @@
 //! Calls and view queries shared by silos and clients, and the handle that cancels a call. The exported
 //! wrappers are in `silo` and `client`.
 
+use std::cell::Cell;
 use std::ffi::{c_char, c_void};
 use std::future::IntoFuture as _;
 use std::sync::Arc;
@@ -39,6 +40,18 @@ pub(crate) fn timeout(ms: u64) -> Option<Duration> {
     (ms > 0).then(|| Duration::from_millis(ms))
 }
 
+thread_local! {
+    /// Set by `quark_mark_call_to_actor`.
+    static IS_TO_ACTOR: Cell<bool> = const { Cell::new(false) };
+}
+
+/// For typed bindings: says whether the next call or notification of this thread is made through the proxy of an actor, so that no
+/// fallback handler gets it. That call resets the mark; reset it yourself in case the call has failed early.
+#[unsafe(no_mangle)]
+pub extern "C" fn quark_mark_call_to_actor(is_marked: bool) {
+    IS_TO_ACTOR.set(is_marked);
+}
+
 /// The arguments of a call as passed by C.
 pub(crate) struct CallArguments {
     pub(crate) actor_type: *const c_char,
@@ -61,6 +74,7 @@ impl CallArguments {
             )
         };
         let message = Message::new((actor_type, actor_id), method, payload);
+        let message = if IS_TO_ACTOR.take() { message.to_actor() } else { message };
         Ok(match timeout {
             Some(timeout) => message.timeout(timeout),
             None => message,

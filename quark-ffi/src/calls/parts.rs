@@ -38,7 +38,7 @@ unsafe fn begin(
     host::check_fork()?;
     // SAFETY: required of the caller.
     let (message, parts) = unsafe { (message.to_message(timeout(timeout_ms))?, Out::new(parts, "parts")?) };
-    let stream = calls.caller.call_message(message).parts().begin()?;
+    let stream = calls.caller.call_message(message).parts().with_reply().begin()?;
     parts.give(quark_parts_t {
         stream: Arc::new(Mutex::new(stream)),
         host: calls.host.clone(),
@@ -49,7 +49,7 @@ unsafe fn begin(
 
 /// Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
 /// limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
-/// first part is read.
+/// first part is read. A reply that is not empty follows as the last part.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_call_parts(
     silo: *const quark_silo_t,

@@ -223,7 +223,7 @@ static void nested(void *user_data, quark_request_t *request) {
         quark_error_t *error = NULL;
         quark_status_t status =
             quark_silo_call(self, type, quark_request_actor_id(request), method, (quark_bytes_view_t){&less, 1}, LIMIT, &reply, &error);
-        if (endless && status == QUARK_REENTRANT) {
+        if (endless && status == QUARK_OVERLOADED) {
             CHECK(quark_error_delivered(error) == QUARK_DELIVERED_NO);
             atomic_fetch_add(&refused, 1);
         } else {

@@ -21,7 +21,8 @@ static void on_request(void *user_data, quark_request_t *request) {
             return;
         }
     }
-    quark_request_reply(request, QUARK_BYTES("end"));
+    /* The caller gets it as the last part. */
+    quark_request_reply(request, (quark_bytes_view_t){(const uint8_t *)text, (size_t)snprintf(text, sizeof text, "%ld", count) + 1});
 }
 
 static quark_parts_t *reading;
@@ -52,7 +53,7 @@ int main(void) {
     for (long i = 0;; ++i) {
         OK(quark_parts_next(parts, &part, &error));
         if (part == NULL) {
-            CHECK(i == 3000);
+            CHECK(i == 3001);
             break;
         }
         CHECK(strtol((const char *)quark_bytes_data(part), NULL, 10) == i);
@@ -63,7 +64,7 @@ int main(void) {
     OK(quark_silo_call_parts(silo, "Log", "1", "read", QUARK_BYTES("2000"), 0, &reading, &error));
     CHECK(quark_parts_next_async(reading, on_part, &next_part) == QUARK_OK);
     wait_for(&ended, 1);
-    CHECK(next_part == 2000);
+    CHECK(next_part == 2001);
     quark_parts_free(reading);
 
     /* If the caller stops reading, quark_request_send_part fails in the handler. */

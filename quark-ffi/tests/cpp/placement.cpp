@@ -8,7 +8,7 @@
 
 int main() {
     auto silo = [](std::string_view id, quark::Config config) {
-        config.membership("memory://cpp-placement").handler([name = std::string(id)](quark::Request &) { return name; });
+        config.membership("memory://cpp-placement").handler([](quark::Request &request) { return std::string(request.silo().id()); });
         auto started = quark::Silo::start(config);
         CHECK(started);
         return *std::move(started);
@@ -43,6 +43,9 @@ int main() {
     CHECK(fails(caller.try_call("Text", "nowhere", ""), QUARK_NO_SILO, "\"nowhere\""));
     CHECK(fails(caller.try_call("Long", "1", ""), QUARK_INVALID_ARGUMENT, "too long"));
     CHECK(asked == 2);
+    auto replies = caller.try_broadcast("Text", "");
+    CHECK(replies && replies->size() == 3);
+    for (const auto &[id, reply] : *replies) CHECK(reply && *reply == id);
 #if QUARK_HPP_EXCEPTIONS
     CHECK(fails(caller.try_call("Throwing", "1", ""), QUARK_INVALID_ARGUMENT, "not today, 1"));
 #endif

@@ -28,6 +28,7 @@ class _BlockingMethods(Base):
         logging.install()
         self._context.capture()
         self._native.start(None)
+        self._note_start()
 
     def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
@@ -43,6 +44,7 @@ class _BlockingMethods(Base):
             self._native.stop_soon(drain, drain is not DEFAULT_DRAIN)
         else:
             process.close_dead_bridges()
+            process.release(self._lender or self)
             self._native.stop(None, drain, drain is not DEFAULT_DRAIN)
             logging.log_suppressed()
 

@@ -204,6 +204,9 @@ fn wait(
             && let Some(bridge) = current_bridge(py)?
         {
             bridge.get().refuse_deadlocked(blocking_calls);
+        } else if host::is_worker_thread() {
+            // It gets no signals, and hundreds of threads that keep waking would starve their pool.
+            return py.detach(|| waiter.wait()).or_raise(py);
         }
     }
 }

@@ -96,6 +96,7 @@ impl HandlerThreads {
             };
             Workers::with_hooks("quark-handler", 1, python_hooks(), run)
                 .refusing(|(_, request), error| host::refuse(request, error))
+                .when_crowded(|(_, request), is_full| host::Fate::of(request, is_full))
         };
         Self {
             hasher: std::hash::RandomState::new(),

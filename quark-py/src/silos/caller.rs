@@ -211,7 +211,7 @@ impl Caller {
         call_envelopes::set_metadata(&mut envelope, metadata)?;
         let timeout = args::timeout("timeout", timeout)?;
         let stream = caller.call_in_parts(envelope, timeout);
-        let stream = if or_whole { stream.or_whole() } else { stream };
+        let stream = if or_whole { stream.or_whole() } else { stream.with_reply() };
         Ok(Parts::new(inherited_context::run_in(context, || stream.begin()).or_raise(py)?))
     }
 

@@ -1,6 +1,7 @@
 //! Creates envelopes from the arguments of calls.
 
 use pyo3::exceptions::PyTypeError;
+use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyMapping, PyString, PyTuple};
 use quark_core::host::{self, RequestScope};
@@ -38,6 +39,8 @@ pub(crate) fn envelope(message: CallArguments<'_>, context: Option<&RequestScope
     }
     if let Some(encoding) = encoding {
         envelope.encoding = args::borrowed_text("encoding", &encoding)?.into();
+        envelope.to_actor = !encoding.is_exact_instance_of::<PyString>()
+            && encoding.hasattr(intern!(encoding.py(), "is_of_proxy"))?;
     }
     ensure_trace(&mut envelope, context);
     Ok(envelope)

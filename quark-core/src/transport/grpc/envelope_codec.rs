@@ -14,7 +14,7 @@ use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::name_from_utf8;
 
 /// The maximum encoded size of the keys, numbers and lengths of all fields, in bytes.
-const MAX_OVERHEAD_BYTES: usize = 31 * (2 + 10);
+const MAX_OVERHEAD_BYTES: usize = 32 * (2 + 10);
 
 /// An upper bound on the number of bytes that [`encode`] writes.
 pub(super) fn max_encoded_len(envelope: &Envelope) -> usize {
@@ -69,6 +69,7 @@ pub(super) fn encode(envelope: &Envelope, buffer: &mut impl BufMut) {
     if let Some(shape) = &envelope.shape {
         put_bytes(buffer, 31, shape);
     }
+    put_number(buffer, 36, envelope.to_actor.into());
     put_number(buffer, 50, i64::from(envelope.handler_code).cast_unsigned());
     put_bytes(buffer, 51, envelope.metadata.0.as_bytes());
 }
@@ -187,6 +188,7 @@ fn merge(
                 let shape = Some(bytes(tag, wire, rest)?).filter(|shape| !shape.is_empty());
                 envelope.shape = shape.map(|shape| Box::new(copy_payload(shape)));
             }
+            36 => envelope.to_actor = number(wire, rest)? != 0,
             50 => envelope.handler_code = number(wire, rest)? as i32,
             51 => text(tag, wire, rest, &mut envelope.metadata.0)?,
             _ => skip_field(wire, tag, rest, DecodeContext::default())?,
@@ -409,6 +411,7 @@ mod tests {
             returned: envelope.returned,
             refused: envelope.refused,
             of_step: envelope.of_step,
+            to_actor: envelope.to_actor,
             handler_code: envelope.handler_code,
             metadata: envelope.metadata.0.into(),
             shape: envelope.shape.map(|shape| *shape).unwrap_or_default(),
@@ -454,6 +457,7 @@ mod tests {
             returned: true,
             refused: true,
             of_step: true,
+            to_actor: true,
             handler_code: -50,
             metadata: crate::types::metadata::Metadata(text(51)),
             shape: Some(Box::new(Bytes::from_static(b"{}"))),

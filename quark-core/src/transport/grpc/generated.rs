@@ -92,6 +92,9 @@ pub struct EnvelopeMessage {
     /// What the payload's encoding cannot express, as a JSON object. Plain peers ignore it. Once a peer is announced, it is within the payload.
     #[prost(bytes = "bytes", tag = "31")]
     pub shape: ::prost::bytes::Bytes,
+    /// The request was made through the proxy of an actor, so no fallback handler may get it.
+    #[prost(bool, tag = "36")]
+    pub to_actor: bool,
     /// Of an error: the handler's own reason, as a status code of gRPC; 0 if it has given none.
     #[prost(int32, tag = "50")]
     pub handler_code: i32,

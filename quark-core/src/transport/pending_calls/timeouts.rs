@@ -51,6 +51,5 @@ fn timeout_error(call: &CallRecord, outcome: CancelOutcome) -> Error {
         let message = format!("the request to silo {peer} was not sent before the deadline");
         return Error::new(ErrorKind::Timeout, message).with_delivered(Delivered::No).with_retryable(true);
     }
-    let reason = outbox.link_error().map(|error| format!(": {}", error.message())).unwrap_or_default();
-    Error::new(ErrorKind::Unreachable, format!("no link to silo {peer} before the deadline{reason}"))
+    outbox.no_link_error()
 }

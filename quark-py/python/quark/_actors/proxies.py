@@ -27,6 +27,12 @@ ActorT = TypeVar("ActorT", bound=Actor[Any])
 _Key = Dict[str, Any]
 
 
+class _ProxyEncoding(str):
+    """The encoding of a proxy's call, by which the native module keeps that from fallback handlers."""
+
+    is_of_proxy = True
+
+
 def id_text(actor_id: ActorId, argument: str = "actor_id") -> str:
     """Returns the id of an actor as text. An int has its digits, and a UUID its usual form with hyphens."""
     if isinstance(actor_id, str):
@@ -310,7 +316,7 @@ def _function(
     full_name: str, name: str, codec: Codec, encode: Encode, decode: Callable[[bytes], Any], is_awaited: bool
 ) -> Callable[..., Any]:
     """Returns a proxy method with a single reply."""
-    encoding = codec.name
+    encoding = _ProxyEncoding(codec.name)
 
     async def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
         caller, content = proxy._caller, encode(values, names)
@@ -360,7 +366,7 @@ def _parts_function(
         if proxy._key:
             raise _not_repeatable(proxy._key, f"{full_name} answers in parts, and")
         message = (proxy._type, proxy._id, name, encode(values, names))
-        options = {"timeout": proxy._timeout, "encoding": codec.name}
+        options = {"timeout": proxy._timeout, "encoding": _ProxyEncoding(codec.name)}
         return kind(functools.partial(proxy._caller._begin_parts, *message, **options), decode)
 
     return call

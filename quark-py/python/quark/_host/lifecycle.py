@@ -296,11 +296,16 @@ class Runner:
         actor._quark_collections = None
 
     def report_lost_change(self, job: Job, what: str) -> None:
-        """Logs, once for each method, that it has changed its copy of the state or of a map's value."""
+        """Logs, once for each method, that it has changed its copy of the state or of a map's value.
+
+        A method that streams fails instead, because its author has not asked for such a copy.
+        """
         name = job.request.method_name if job.request else ""
+        text = "%s.%s has changed %s outside of a turn, so the change is not stored; use `with self.turn()`"
+        if name in self._methods and self._methods[name].has_parts:
+            raise RuntimeError(text % (self.actor_type, name, what))
         if name not in self._careless:
             self._careless.add(name)
-            text = "%s.%s has changed %s outside of a turn, so the change is not stored; use `with self.turn()`"
             logging.logger("quark.handler").warning(text, self.actor_type, name, what)
 
     def _has_fresh_default(self, job: Job, actor: Any) -> bool:

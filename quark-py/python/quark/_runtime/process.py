@@ -25,12 +25,25 @@ lock = threading.Lock()
 
 #: All silos and clients. Used by ``quark.testing``.
 silos_and_clients: "weakref.WeakSet[Any]" = weakref.WeakSet()
+#: The silos that have started. They serve until they are stopped, even if the program drops them.
+_serving: "set[Any]" = set()
 #: For the silos that have one, the URL of the store and the name of the cluster. Tasks are started there.
 stores: "weakref.WeakKeyDictionary[_quark.SiloOrClient, tuple[str, str]]" = weakref.WeakKeyDictionary()
 #: The names of the tasks and actor classes that each of those silos runs.
 types: "weakref.WeakKeyDictionary[_quark.SiloOrClient, set[str]]" = weakref.WeakKeyDictionary()
 #: By the URL of a store, the ``postgres_credentials`` of its silo.
 credentials: "dict[str, Any]" = {}
+
+
+def keep_serving(silo: Any) -> None:
+    """Keeps a silo until it is released, and forgets those that have ended in another way."""
+    _serving.difference_update([one for one in list(_serving) if not one.is_running])
+    _serving.add(silo)
+
+
+def release(silo: Any) -> None:
+    """Lets go of a silo that stops."""
+    _serving.discard(silo)
 
 
 def new_native(kind: Any, /, *values: Any) -> Any:

@@ -32,6 +32,7 @@ class _AsyncMethods(Base):
             if self._native.is_running:  # The cancellation has overtaken the result, so nobody else would stop it.
                 await self.stop()
             raise
+        self._note_start()
 
     async def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
@@ -47,6 +48,7 @@ class _AsyncMethods(Base):
             self._native.stop_soon(drain, drain is not DEFAULT_DRAIN)
         else:
             process.close_dead_bridges()
+            process.release(self._lender or self)
             await wait_for(self._native.stop(bridge(), drain, drain is not DEFAULT_DRAIN))
             logging.log_suppressed()
 
@@ -157,9 +159,9 @@ class _AsyncMethods(Base):
     ) -> "AsyncParts[bytes]":
         """Calls an actor that answers in parts: ``async for part in silo.call_stream(…)``.
 
-        The handler sends the parts with :meth:`quark.Request.send_part`, or yields them. They arrive in order, each once. A
-        loop that reads slowly makes the handler wait; leaving the loop stops the handler. ``timeout`` applies to the
-        first part.
+        The handler sends the parts with :meth:`quark.Request.send_part`, or yields them. They arrive in order, each once, and
+        a reply that is not empty follows as the last. A loop that reads slowly makes the handler wait; leaving the loop stops the
+        handler. ``timeout`` applies to the first part.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         return AsyncParts(lambda: self._call_parts(message, timeout, metadata), bytes)
@@ -272,8 +274,7 @@ class Silo(SiloBase, _AsyncMethods):
     return a bytes-like object (None is an empty reply) or raise, which the caller sees as ``HandlerFailedError``.
     Calls may be made from any thread and event loop.
 
-    Stop every silo: one that is garbage-collected while running disappears as in a crash, with a
-    ``ResourceWarning``.
+    A silo that has started serves until it is stopped, even if the program keeps no reference to it.
     """
 
     @property

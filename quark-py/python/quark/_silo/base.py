@@ -82,6 +82,9 @@ class Base:
     _lender: "Optional[Base]" = None
     _async_work: Optional[AsyncWork] = None
 
+    def _note_start(self) -> None:
+        """Follows a start that has succeeded."""
+
     def _begin_parts(
         self, actor_type: str, actor_id: str, method: str, payload: bytes, *, timeout: Optional[Seconds], encoding: str, metadata: Any = None
     ) -> _quark.Parts:
@@ -340,8 +343,8 @@ class SiloBase(Base):
             silo_id: Unique in the cluster. By default, it is made of the machine's name, the process id and a random part.
             membership: The URL to find other silos: ``postgresql://…``, ``redis://…``, ``gossip://…``, ``static://…`` or
                 ``memory://…``. By default, it is ``QUARK_MEMBERSHIP``, or follows from the store.
-            handler: The fallback, for all actor types without a handler of their own. It also gets the calls of actors whose silos are down,
-                except those with a key, so prefer ``handlers``.
+            handler: The fallback, for all actor types without a handler of their own. It gets no call through an actor's proxy, and
+                none with a key.
             handlers: Handlers by actor type. Without ``handler``, the silo owns only these types and its ``actors``.
             actors: Classes of actors, as in ``[Cart]``; see :class:`quark.Actor`. ``functools.partial(Order, payments)`` passes
                 dependencies to the objects.
@@ -509,6 +512,9 @@ class SiloBase(Base):
         if silo_id is not None:
             options["silo_id"] = silo_id
         return cls(**environment.of_variables(options, inspect.signature(SiloBase.__init__).parameters))
+
+    def _note_start(self) -> None:
+        process.keep_serving(self._lender or self)
 
     def owns(self, actor_type: str, actor_id: str) -> bool:
         """Returns whether this silo owns an actor in its current view and serves it.
