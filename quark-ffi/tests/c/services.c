@@ -83,6 +83,11 @@ static void *use_the_worker(void *unused) {
     FAILS(quark_replies_get(replies, 1, &reply, &error), QUARK_HANDLER_FAILED, "worker");
     FAILS(quark_replies_get(replies, 2, &reply, &error), QUARK_INVALID_ARGUMENT, "index=2");
     quark_replies_free(replies);
+    /* The fallback handler gets only the call without the mark. */
+    quark_mark_call_to_actor(true);
+    FAILS(quark_silo_call(other, "Cart", "ann", "add", QUARK_BYTES(""), LIMIT, &reply, &error), QUARK_NO_SILO, "actor's proxy");
+    OK(quark_silo_call(other, "Cart", "ann", "add", QUARK_BYTES(""), LIMIT, &reply, &error));
+    quark_bytes_free(reply);
     OK(quark_silo_stop(other, LIMIT, &error));
     quark_silo_free(other);
     kill(getpid(), SIGTERM);

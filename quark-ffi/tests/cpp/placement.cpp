@@ -8,7 +8,10 @@
 
 int main() {
     auto silo = [](std::string_view id, quark::Config config) {
-        config.membership("memory://cpp-placement").handler([](quark::Request &request) { return std::string(request.silo().id()); });
+        config.membership("memory://cpp-placement").handler([name = std::string(id)](quark::Request &request) {
+            CHECK(request.silo().id() == name);
+            return name;
+        });
         auto started = quark::Silo::start(config);
         CHECK(started);
         return *std::move(started);
