@@ -161,7 +161,8 @@ impl Programs {
         let used =
             of_peers.into_iter().filter(|(peer, _)| uses(Program::Peer(peer))).map(|(_, package)| package);
         let of_calls = libraries.iter().filter_map(|library| library.python_package());
-        let packages = used.chain(of_calls).chain(["uvloop"]).collect();
+        let mut packages: Vec<_> = used.chain(of_calls).chain(["uvloop"]).collect();
+        packages.dedup();
         Ok(Self { binaries, profile: build.name, python, script: SCRIPT.into(), packages, libraries })
     }
 
