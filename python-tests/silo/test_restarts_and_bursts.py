@@ -79,9 +79,7 @@ async def test_no_call_through_a_proxy_reaches_a_fallback_handler(cluster_name: 
     async with quark.Silo("gateway", membership=url, handler=echo) as gateway:
         async with quark.Client(membership=f"static://gateway@{gateway.endpoint}" if is_static else url) as client:
             for proxy in (client.actor(Purse, "ann"), client.actor("Purse", "ann")):
-                with pytest.raises(
-                    quark.NoHandlerError if is_static else quark.NoSiloError, match="through an actor's proxy"
-                ):
+                with pytest.raises(quark.NoHandlerError, match="through an actor's proxy"):
                     await proxy.deposit(7)
             assert await client.call("Purse", "ann", "deposit", b"[7]", encoding="json") == b"[7]"
 

@@ -2,7 +2,8 @@
 //! Such a handler is on the ring of each type that no silo runs as actors, so it would otherwise answer for actors whose silos are down.
 //!
 //! The sender applies the rule, so that its call fails with `NO_SILO` as it would without such a handler. The receiver applies it too, because
-//! a sender with a static list does not know what a silo runs.
+//! a sender with a static list does not know what a silo runs. Only the receiver refuses the call of a proxy, because a silo with a fallback
+//! does not announce the handlers that it has by name.
 
 use crate::silo_info::SiloInfo;
 use crate::types::call_key::CallKey;
@@ -12,9 +13,13 @@ use crate::types::names::{INTERNAL_PREFIX, TYPES_OF_EVERY_SILO};
 /// Returns true if a fallback handler may get this request.
 #[inline]
 pub(crate) fn may_take(request: &Envelope) -> bool {
-    !request.to_actor
-        && !request.method_name.starts_with(INTERNAL_PREFIX)
-        && CallKey::split(&request.encoding).is_none()
+    !request.to_actor && is_plain(request)
+}
+
+/// Returns true unless it is Quark's own, or has a key.
+#[inline]
+pub(crate) fn is_plain(request: &Envelope) -> bool {
+    !request.method_name.starts_with(INTERNAL_PREFIX) && CallKey::split(&request.encoding).is_none()
 }
 
 /// Returns true if the request must not be sent to this silo, because only its fallback handler could get it. An entry of a static list
@@ -24,7 +29,7 @@ pub(crate) fn bars(silo: &SiloInfo, request: &Envelope) -> bool {
     let has_fallback = silo.actor_types.is_none() && !silo.is_original();
     let runs_type =
         TYPES_OF_EVERY_SILO.contains(&actor_type) || silo.actors.iter().any(|run| run == actor_type);
-    has_fallback && !runs_type && !may_take(request)
+    has_fallback && !runs_type && !is_plain(request)
 }
 
 /// Returns the message of the error for a request that only a fallback handler could have got.

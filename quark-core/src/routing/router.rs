@@ -98,7 +98,7 @@ enum CallStart<'a> {
 /// Returns true if only the fallback handler of this silo could get a request that such a handler must not get.
 #[inline]
 fn is_barred(view: &View, silo: &SiloId, request: &Envelope) -> bool {
-    !fallback::may_take(request) && view.silo(silo.as_str()).is_some_and(|silo| fallback::bars(silo, request))
+    !fallback::is_plain(request) && view.silo(silo.as_str()).is_some_and(|silo| fallback::bars(silo, request))
 }
 
 /// Returns the owner on the ring, if it may get this request.
@@ -269,10 +269,13 @@ impl Router {
         }
         let (actor_type, actor_id) = (&envelope.actor_type, &envelope.actor_id);
         let chosen = self.placements.place(actor_type, actor_id, &routes.view, self.engine.local());
-        let chosen = chosen.and_then(|chosen| match is_barred(&routes.view, &chosen, envelope) {
-            true => Err(Error::new(ErrorKind::NoSilo, fallback::refusal(envelope))),
-            false => Ok(chosen),
-        });
+        // Only a fallback handler is left of such a type.
+        let lacks_actors = envelope.to_actor && routes.vacancies.of(envelope).is_some();
+        let chosen =
+            chosen.and_then(|chosen| match lacks_actors || is_barred(&routes.view, &chosen, envelope) {
+                true => Err(Error::new(ErrorKind::NoSilo, fallback::refusal(envelope))),
+                false => Ok(chosen),
+            });
         let chosen = match chosen {
             Ok(chosen) => chosen,
             Err(error) => {

@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::membership::View;
+use crate::requests::fallback;
 use crate::silo_info::SiloStatus;
 use crate::transport::{Engine, Peer};
-use crate::types::call_key::CallKey;
 use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind};
-use crate::types::names::INTERNAL_PREFIX;
 
 /// Stands for the types of a fallback handler. No type has this name.
 const ANY_TYPE: &str = "";
@@ -45,12 +44,10 @@ impl Vacancies {
 
     /// Returns where a request waits that no silo can get now. Quark repeats its own requests and calls with a key by other rules.
     pub(super) fn of(&self, request: &Envelope) -> Option<&Arc<Peer>> {
-        let is_plain =
-            !request.method_name.starts_with(INTERNAL_PREFIX) && CallKey::split(&request.encoding).is_none();
         let actor_type = request.actor_type.as_str();
         let of_fallback =
             || self.vacant.get(ANY_TYPE).filter(|_| !request.to_actor && !self.served.contains(actor_type));
-        self.vacant.get(actor_type).or_else(of_fallback).filter(|_| is_plain)
+        self.vacant.get(actor_type).or_else(of_fallback).filter(|_| fallback::is_plain(request))
     }
 
     /// Routes their requests again, and all that come later.

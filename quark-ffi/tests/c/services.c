@@ -85,7 +85,7 @@ static void *use_the_worker(void *unused) {
     quark_replies_free(replies);
     /* The fallback handler gets only the call without the mark. */
     quark_mark_call_to_actor(true);
-    FAILS(quark_silo_call(other, "Cart", "ann", "add", QUARK_BYTES(""), LIMIT, &reply, &error), QUARK_NO_SILO, "actor's proxy");
+    FAILS(quark_silo_call(other, "Cart", "ann", "add", QUARK_BYTES(""), LIMIT, &reply, &error), QUARK_NO_HANDLER, "actor's proxy");
     OK(quark_silo_call(other, "Cart", "ann", "add", QUARK_BYTES(""), LIMIT, &reply, &error));
     quark_bytes_free(reply);
     OK(quark_silo_stop(other, LIMIT, &error));
