@@ -210,34 +210,25 @@ def test_the_log_of_the_core_arrives_in_logging():
 
 @pytest.mark.parametrize("kind", ["def", "async def"])
 def test_row_9_a_handler_may_drop_the_last_reference_to_its_silo(kind: str):
-    """The silo ends without draining. The caller gets the reply, or an error because the silo is gone."""
+    """The silo goes on serving."""
     ends_well(
         COMMON
         + f"""
-import warnings
-warnings.simplefilter("ignore", ResourceWarning)  # The silo is deliberately not stopped.
-held, dropped = [], threading.Event()
+held = []
 
 {kind} dropping(request):
     held.clear()
     gc.collect()
-    dropped.set()
     return b"bye"
 
 async def main():
     async with quark.Client(membership=url) as client:
-        for i in range(20):
-            held.append(quark.Silo("a", membership=url, handler=dropping))
-            await held[0].start()
-            while not client.silos():
-                await asyncio.sleep(0.001)
-            dropped.clear()
-            try:
-                assert await client.call("T", "1", "", timeout=20) == b"bye"
-            except quark.QuarkError as error:
-                assert error.delivered in ("unknown", "yes"), error
-            while client.silos() or not dropped.is_set():
-                await asyncio.sleep(0.001)
+        held.append(quark.Silo("a", membership=url, handler=dropping))
+        await held[0].start()
+        while not client.silos():
+            await asyncio.sleep(0.001)
+        for _ in range(2):
+            assert await client.call("T", "1", "", timeout=20) == b"bye"
 
 asyncio.run(main())
 """

@@ -52,9 +52,12 @@ class Handler:
         return request.payload
 
 
+TYPES = ["Cart", *(getattr(actor, "type_name", actor) for actor, *_ in CHOICES)]
+
+
 async def test_proxies_name_their_encoding(cluster_name: str):
     handler = Handler()
-    async with quark.Silo("a", membership=f"memory://{cluster_name}", handler=handler) as silo:
+    async with quark.Silo("a", membership=f"memory://{cluster_name}", handlers=dict.fromkeys(TYPES, handler)) as silo:
         for actor, encoding, _ in CHOICES:
             await silo.actor(actor, "1", encoding=encoding, one_way=True).put(b"x")
             await silo.actor(actor, "1", encoding=encoding).put(b"x")
@@ -65,7 +68,7 @@ async def test_proxies_name_their_encoding(cluster_name: str):
 
 def test_proxies_without_an_event_loop_name_their_encoding(cluster_name: str):
     handler = Handler()
-    with blocking.Silo("a", membership=f"memory://{cluster_name}", handler=handler) as silo:
+    with blocking.Silo("a", membership=f"memory://{cluster_name}", handlers=dict.fromkeys(TYPES, handler)) as silo:
         for actor, encoding, _ in CHOICES:
             silo.actor(actor, "1", encoding=encoding, one_way=True).put(b"x")
             silo.actor(actor, "1", encoding=encoding).put(b"x")

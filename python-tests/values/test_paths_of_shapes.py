@@ -259,9 +259,10 @@ async def test_a_handler_of_bytes_gets_json(quark_cluster):
         return request.payload
 
     async with quark_cluster.silo("a", handlers={"Echo": echo}, handler=echo) as silo:
-        for name in ("Echo", "Other"):
-            assert await silo.actor(name, "1").say(PRICE) == [AS_JSON]
-    assert received == [b'[["9.90",3]]'] * 2
+        assert await silo.actor("Echo", "1").say(PRICE) == [AS_JSON]
+        with pytest.raises(quark.NoHandlerError, match="fallback handler"):
+            await silo.actor("Other", "1").say(PRICE)
+    assert received == [b'[["9.90",3]]']
 
 
 async def test_a_plain_peer_gets_json(cluster_name):
