@@ -501,9 +501,8 @@ async fn a_fallback_handler_gets_no_request_of_quark_itself_even_from_a_sender_t
 }
 
 #[tokio::test]
-async fn a_broadcast_has_the_outcome_of_each_silo_whose_requests_know_it() -> quark_core::Result<()> {
-    let own_id =
-        |request: quark_core::Request| async move { Ok(request.silo().expect("a silo").id().to_string()) };
+async fn a_broadcast_has_the_outcome_of_each_silo_whose_requests_know_it() -> Result<()> {
+    let own_id = |request: Request| async move { Ok(request.silo().expect("a silo").id().to_string()) };
     let start = |id| {
         Silo::builder(id)
             .membership("memory://broadcast".parse().unwrap())
