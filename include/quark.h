@@ -601,8 +601,9 @@ quark_status_t quark_config_set_queues(quark_config_t *config,
 quark_status_t quark_config_set_task_queue(quark_config_t *config, const char *name, const char *queue);
 
 /**
- * Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
- * those of `quark_config_set_actor_retry_policy`.
+ * Sets the policy of a task. The numbers are those of `quark_config_set_actor_retry_policy`, but each 0 stands for the
+ * default of tasks: five attempts, with pauses from 10 s to 10 min. `give_up_after_ms` without `attempts` lifts the limit
+ * of attempts, and so does `UINT32_MAX`.
  */
 quark_status_t quark_config_set_task_retry_policy(quark_config_t *config,
                                                   const char *name,
@@ -653,12 +654,14 @@ quark_status_t quark_config_set_task_keep_jobs_ms(quark_config_t *config,
 /**
  * Has a job of the task held if a replay leaves its stored steps, which is the default; see `quark_step_set_if_past`.
  */
-quark_status_t quark_config_set_task_strict(quark_config_t *config, const char *name);
+quark_status_t quark_config_set_task_strict(quark_config_t *config,
+                                            const char *name);
 
 /**
  * Lets a replay of the task run new steps wherever it meets them. That is for a task that names its steps by data that change.
  */
-quark_status_t quark_config_set_task_lenient(quark_config_t *config, const char *name);
+quark_status_t quark_config_set_task_lenient(quark_config_t *config,
+                                             const char *name);
 
 /**
  * Names the task, in any language, that is started with the arguments `["job id", "error"]` when a job of this one fails, is
@@ -669,7 +672,8 @@ quark_status_t quark_config_set_task_on_failure(quark_config_t *config,
                                                 const char *on_failure);
 
 /**
- * Runs the tasks and actors of a config until SIGTERM or SIGINT, and returns the exit code for `main`. See docs/languages/tasks.md.
+ * Runs the tasks, actors and handlers of a config until SIGTERM or SIGINT, and returns the exit code for `main`. Tasks and actors need a
+ * store, and handlers only a membership. See docs/languages/tasks.md.
  *
  * It first changes the config as `quark_config_from_env` does, and reads `QUARK_QUEUES`, `QUARK_MAX_TASKS` and `QUARK_DRAIN`. So the
  * environment overrides the program, except that the worker does not start if the two name different stores or clusters.
@@ -718,7 +722,7 @@ quark_bytes_view_t quark_turn_arguments(const quark_turn_t *turn);
 
 /**
  * A received request. Its owner must consume it exactly once, with `quark_request_reply`,
- * `quark_request_fail` or `quark_request_free`, and must not use it afterwards. It may be passed to another
+ * `quark_request_fail`, `quark_request_fail_with` or `quark_request_free`, and must not use it afterwards. It may be passed to another
  * thread, but only one thread may use it at a time. Everything obtained from it is valid until it is
  * consumed.
  */
@@ -1160,7 +1164,7 @@ quark_status_t quark_start_options_set_number(quark_start_options_t *options,
                                               int32_t number);
 
 /**
- * Sets the option `delay` or `expires` to a time that counts from each start.
+ * Sets the option `delay` or `expires` to a duration. `delay` counts from each start, and `expires` from the end of the delay.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`.
  */
@@ -1534,8 +1538,8 @@ quark_step_t *quark_step_new_checked_signal(const char *name,
 quark_status_t quark_step_set_signal(quark_step_t *step, const char *signal);
 
 /**
- * Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
- * describes the arguments.
+ * Sets the policy of this step, or of its child. `quark_config_set_actor_retry_policy` describes the arguments. Each 0 is
+ * inherited from the policy of the task or the actor's type, which for a child is its own.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
  */
@@ -2477,17 +2481,28 @@ quark_status_t quark_config_from_env(quark_config_t *config);
 quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **silo, quark_error_t **error);
 
 /**
+ * Returns the silo that has received a request, for calls and queries. It is valid until the request is consumed. It is not the
+ * pointer from `quark_silo_start`: it cannot be stopped, drained or freed. NULL for NULL, for a request to a transport, and after
+ * `quark_silo_free`.
+ */
+const quark_silo_t *quark_request_silo(const quark_request_t *request);
+
+/**
  * Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
  * including those for ownership, for at most `drain_ms` (0: not at all). Calls still in progress then fail
  * with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
  * later calls. Running tasks finish first. With `UINT64_MAX`, tasks and steps have no limit, and the rest has 10 s.
+ *
+ * If one-way requests are left undelivered, it stops and returns `QUARK_TIMEOUT`, with their number in the message.
  *
  * Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
  * stops after the callback has returned.
  *
  * Free `error` with `quark_error_free`.
  */
-quark_status_t quark_silo_stop(quark_silo_t *silo, uint64_t drain_ms, quark_error_t **error);
+quark_status_t quark_silo_stop(quark_silo_t *silo,
+                               uint64_t drain_ms,
+                               quark_error_t **error);
 
 /**
  * Frees a silo. Without a previous stop it disappears as in a crash, which the other silos have to detect.
@@ -2540,8 +2555,8 @@ quark_status_t quark_silo_call_async(const quark_silo_t *silo,
 
 /**
  * Sends a one-way request. Returns once it is queued on a live link to the owner or in the silo's own inbox.
- * The handler gets it at most once; later failures are not reported. Blocks for at most `timeout_ms` (0: the
- * default timeout).
+ * The handler gets it at most once; later failures are not reported. While the handler is behind, it waits for room, and
+ * fails with `QUARK_OVERLOADED` after `timeout_ms` (0: the default timeout).
  *
  * Free `error` with `quark_error_free`.
  */
@@ -2676,12 +2691,14 @@ quark_status_t quark_client_start(const quark_config_t *config,
                                   quark_error_t **error);
 
 /**
- * Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
+ * Waits at most `drain_ms` (0: not at all) for calls in progress and for its one-way requests to arrive, then stops as described for
  * `quark_silo_stop`.
  *
  * Free `error` with `quark_error_free`.
  */
-quark_status_t quark_client_stop(quark_client_t *client, uint64_t drain_ms, quark_error_t **error);
+quark_status_t quark_client_stop(quark_client_t *client,
+                                 uint64_t drain_ms,
+                                 quark_error_t **error);
 
 /**
  * Frees a client like `quark_silo_free`. NULL is allowed.
@@ -2802,6 +2819,12 @@ bool quark_client_is_running(const quark_client_t *client);
 const char *quark_client_id(const quark_client_t *client);
 
 /**
+ * For typed bindings: says whether the next call or notification of this thread is made through the proxy of an actor, so that no
+ * fallback handler gets it. That call resets the mark; reset it yourself in case the call has failed early.
+ */
+void quark_mark_call_to_actor(bool is_marked);
+
+/**
  * Cancels a call. Its callback gets `QUARK_CANCELLED`, unless the outcome is already known. Returns whether
  * the call was still in progress; false for NULL. Any thread; never blocks.
  */
@@ -2920,6 +2943,69 @@ quark_status_t quark_client_call_many(const quark_client_t *client,
                                       quark_reply_fn callback);
 
 /**
+ * The reply or the error of each silo of a broadcast, sorted by their ids. Immutable.
+ */
+typedef struct quark_replies_t quark_replies_t;
+
+/**
+ * Calls the handler of a type on each active silo that serves it, this one included. The actor id of each request is the id of
+ * its silo. Blocks until all calls have ended, for at most `timeout_ms` (0: the default timeout). It succeeds even if they fail.
+ *
+ * Errors: `QUARK_NO_SILO` if no silo serves the type; `QUARK_INVALID_ARGUMENT`, also for a type of actors;
+ * `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_NOT_RUNNING`, `QUARK_REENTRANT`; `QUARK_TIMEOUT` if an inherited deadline has passed.
+ *
+ * Free `replies` with `quark_replies_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_silo_broadcast(const quark_silo_t *silo,
+                                    const char *actor_type,
+                                    const char *method_name,
+                                    quark_bytes_view_t payload,
+                                    uint64_t timeout_ms,
+                                    quark_replies_t **replies,
+                                    quark_error_t **error);
+
+/**
+ * As `quark_silo_broadcast`.
+ *
+ * Free `replies` with `quark_replies_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_client_broadcast(const quark_client_t *client,
+                                      const char *actor_type,
+                                      const char *method_name,
+                                      quark_bytes_view_t payload,
+                                      uint64_t timeout_ms,
+                                      quark_replies_t **replies,
+                                      quark_error_t **error);
+
+/**
+ * Returns the number of silos that were called; 0 for NULL.
+ */
+size_t quark_replies_count(const quark_replies_t *replies);
+
+/**
+ * Returns the id of a silo that was called, valid until `quark_replies_free`; NULL beyond the last one, and for NULL.
+ */
+const char *quark_replies_silo_id(const quark_replies_t *replies,
+                                  size_t index);
+
+/**
+ * Returns the outcome of the call to that silo, as `quark_silo_call` would. Never blocks.
+ *
+ * Errors: that of the call; `QUARK_INVALID_ARGUMENT` beyond the last silo.
+ *
+ * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_replies_get(const quark_replies_t *replies,
+                                 size_t index,
+                                 quark_bytes_t **reply,
+                                 quark_error_t **error);
+
+/**
+ * Frees replies. NULL is allowed.
+ */
+void quark_replies_free(quark_replies_t *replies);
+
+/**
  * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one
  * thread may use this object at a time.
  */
@@ -2928,7 +3014,7 @@ typedef struct quark_parts_t quark_parts_t;
 /**
  * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
  * limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
- * first part is read.
+ * first part is read. A reply that is not empty follows as the last part.
  *
  * Free `parts` with `quark_parts_free`, and `error` with `quark_error_free`.
  */
@@ -3028,6 +3114,20 @@ quark_status_t quark_context_with_trace(const quark_context_t *context,
                                         const char *tracestate,
                                         quark_context_t **traced,
                                         quark_error_t **error);
+
+/**
+ * Copies a context, and adds a pair to the metadata of the calls that are made in the copy. `context` may be NULL. A key
+ * consists of `a-z 0-9 . _ -`, and a value has no control characters. The handler's own calls do not inherit metadata.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_PAYLOAD_TOO_LARGE` above 8 KiB in all.
+ *
+ * Free `copy` with `quark_context_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_context_with_metadata(const quark_context_t *context,
+                                           const char *key,
+                                           const char *value,
+                                           quark_context_t **copy,
+                                           quark_error_t **error);
 
 /**
  * Runs `work` at once, on this thread. Its calls inherit the context, as if the original callback made them.
@@ -3531,7 +3631,7 @@ quark_status_t quark_warn_once(const char *message);
 
 /**
  * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.
- * Until this is called, a program that starts a silo with a store gets warnings and errors on standard error.
+ * Until this is called, warnings and errors go to standard error.
  * The callback gets one message at a time, on a thread of its own.
  *
  * The previous callback first gets the messages logged before this call, then its finalizer runs, then this
@@ -3864,6 +3964,13 @@ const char *quark_request_traceparent(const quark_request_t *request);
 const char *quark_request_tracestate(const quark_request_t *request);
 
 /**
+ * Returns the first value of a key in the request's metadata; NULL if there is none. Callers add metadata with
+ * `quark_context_with_metadata`.
+ */
+const char *quark_request_metadata(const quark_request_t *request,
+                                   const char *key);
+
+/**
  * Returns the arguments. The view is valid until the request is consumed, and may be passed to
  * `quark_request_reply`.
  */
@@ -3915,9 +4022,110 @@ quark_status_t quark_request_reply(quark_request_t *request, quark_bytes_view_t 
 quark_status_t quark_request_fail(quark_request_t *request, const char *message);
 
 /**
+ * A handler's own reason for a `QUARK_HANDLER_FAILED`; see `quark_request_fail_with`. The names and numbers are gRPC's
+ * status codes.
+ */
+typedef int32_t quark_handler_code_t;
+
+/**
+ * The same as `quark_request_fail`, with a code that the caller reads with `quark_error_handler_code`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` if `handler_code` is no `QUARK_CODE_...` constant, or if `message` is NULL or not UTF-8;
+ * the caller gets `QUARK_HANDLER_FAILED` even then.
+ */
+quark_status_t quark_request_fail_with(quark_request_t *request,
+                                       quark_handler_code_t handler_code,
+                                       const char *message);
+
+/**
  * Frees a request without an answer: the caller gets `QUARK_HANDLER_FAILED`. NULL is allowed.
  */
 void quark_request_free(quark_request_t *request);
+
+/**
+ * The operation was cancelled.
+ */
+#define QUARK_CODE_CANCELLED 1
+
+/**
+ * No other code fits.
+ */
+#define QUARK_CODE_UNKNOWN 2
+
+/**
+ * The request is wrong, whatever the state of the service.
+ */
+#define QUARK_CODE_INVALID_ARGUMENT 3
+
+/**
+ * The time ran out.
+ */
+#define QUARK_CODE_DEADLINE_EXCEEDED 4
+
+/**
+ * What the request names does not exist.
+ */
+#define QUARK_CODE_NOT_FOUND 5
+
+/**
+ * What the request would create exists.
+ */
+#define QUARK_CODE_ALREADY_EXISTS 6
+
+/**
+ * The caller may not do this.
+ */
+#define QUARK_CODE_PERMISSION_DENIED 7
+
+/**
+ * A quota or some other resource is used up.
+ */
+#define QUARK_CODE_RESOURCE_EXHAUSTED 8
+
+/**
+ * The state of the service does not allow the request.
+ */
+#define QUARK_CODE_FAILED_PRECONDITION 9
+
+/**
+ * The request lost against a concurrent one.
+ */
+#define QUARK_CODE_ABORTED 10
+
+/**
+ * The request goes beyond the valid range.
+ */
+#define QUARK_CODE_OUT_OF_RANGE 11
+
+/**
+ * The service has no such method.
+ */
+#define QUARK_CODE_UNIMPLEMENTED 12
+
+/**
+ * The service has a defect.
+ */
+#define QUARK_CODE_INTERNAL 13
+
+/**
+ * The service cannot answer now.
+ */
+#define QUARK_CODE_UNAVAILABLE 14
+
+/**
+ * Data is lost or corrupt.
+ */
+#define QUARK_CODE_DATA_LOSS 15
+
+/**
+ * The request has no valid credentials.
+ */
+#define QUARK_CODE_UNAUTHENTICATED 16
+
+/**
+ * Returns the code that the handler has given to its failure; 0 if there is none, and for NULL.
+ */
+quark_handler_code_t quark_error_handler_code(const quark_error_t *error);
 
 /**
  * Maximum number of requests or outcomes passed to one batch callback.
@@ -4727,6 +4935,11 @@ quark_status_t quark_keep_unknown_members(quark_bytes_view_t stored,
  * Text: the W3C tracestate, which belongs to the traceparent.
  */
 #define QUARK_ENVELOPE_TRACESTATE 26
+
+/**
+ * Number: the handler's own code of an error, a `QUARK_CODE_...` constant.
+ */
+#define QUARK_ENVELOPE_HANDLER_CODE 50
 
 /**
  * Creates an empty envelope. Before it can be sent, the actor's type and id must be set.

@@ -1,5 +1,6 @@
 //! [`Caller`], the interface that silos and clients share: calls, the cluster view, and ownership queries.
 
+mod broadcast;
 mod part_stream;
 
 use std::future::IntoFuture;
@@ -14,6 +15,7 @@ use crate::metrics::Metric;
 use crate::requests::handler::BoxFuture;
 use crate::requests::inherited_context::{is_recorded, recall};
 use crate::requests::recorder::Recall;
+use crate::requests::request::Request;
 use crate::routing::callback_calls::{CallProgress, ResultCallback};
 use crate::routing::explanation::Explanation;
 use crate::routing::exported_metrics::collect_metrics;
@@ -28,8 +30,10 @@ use crate::types::call_key::CallKey;
 use crate::types::envelope::{Actor, Envelope, Text};
 use crate::types::error::{Error, Result};
 use crate::types::health::Health;
+use crate::types::metadata::Metadata;
 use crate::types::names::SiloId;
 
+pub use self::broadcast::{Broadcast, Replies};
 pub use self::part_stream::PartStream;
 
 /// Calls actors and reads the cluster view. Cheap to clone. Does not keep its silo or client running: after they stop,
@@ -55,9 +59,9 @@ impl Caller {
         Call { caller: self.clone(), message }
     }
 
-    /// Creates a one-way message to an actor, which is sent when awaited. It completes when the message is queued on
-    /// a live link or in the local silo's inbox. The message is delivered at most once. Later failures are only
-    /// counted.
+    /// Creates a one-way message to an actor, which is sent when awaited. It waits until the receiver has room, or fails with
+    /// `OVERLOADED` at its timeout, and completes when the message is queued on a live link or in the local silo's inbox. The message
+    /// is delivered once, unless its link breaks or a process dies. Failures of its handler are only logged and counted.
     pub fn notify(
         &self,
         actor: impl Into<Actor>,
@@ -291,6 +295,15 @@ impl Caller {
     }
 }
 
+impl Request {
+    /// Returns the silo that has received the request, for calls and queries; `None` for a [`Transport`](crate::Transport), and once
+    /// the silo is gone.
+    #[must_use]
+    pub fn silo(&self) -> Option<Caller> {
+        self.receiver()?.downcast().ok().map(Caller)
+    }
+}
+
 /// A message to an actor, for [`Caller::call_many`] and [`Caller::call_message`].
 pub struct Message {
     envelope: Box<Envelope>,
@@ -358,10 +371,25 @@ impl Message {
         self
     }
 
+    /// Marks it as made through the proxy of an actor, so that no fallback handler gets it. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_actor(mut self) -> Self {
+        self.envelope.to_actor = true;
+        self
+    }
+
     /// Sets the correlation id. Default: that of the request being handled, or a new one.
     #[must_use]
     pub fn correlation_id(mut self, id: impl Into<Text>) -> Self {
         self.envelope.correlation_id = id.into();
+        self
+    }
+
+    /// Sets the strings that the handler gets beside the payload.
+    #[must_use]
+    pub fn metadata(mut self, metadata: Metadata) -> Self {
+        self.envelope.metadata = metadata;
         self
     }
 
@@ -466,6 +494,12 @@ impl Call {
         self
     }
 
+    /// See [`Message::metadata`].
+    pub fn metadata(mut self, metadata: Metadata) -> Self {
+        self.message = self.message.metadata(metadata);
+        self
+    }
+
     /// Sets the W3C traceparent.
     pub fn traceparent(mut self, traceparent: impl Into<Text>) -> Self {
         self.message = self.message.traceparent(traceparent);
@@ -504,7 +538,7 @@ impl IntoFuture for Call {
 pub struct Notification(Call);
 
 impl Notification {
-    /// Sets the time limit for reaching a live link. Default 30 s, configurable.
+    /// Sets the time limit for finding room and a live link. Default 30 s, configurable.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self(self.0.timeout(timeout))
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quark_core::{Client, Error, ErrorKind, Membership, Result, Silo, Transport, host};
 
 use crate::callbacks::callbacks_and_finalizers::{CallbackHost, UserData};
+use crate::callbacks::log;
 
 pub(crate) trait Stoppable: Send + Sync + 'static {
     fn stop(&self, drain: Duration) -> impl Future<Output = Result<()>> + Send;
@@ -14,22 +15,19 @@ pub(crate) trait Stoppable: Send + Sync + 'static {
 
 impl Stoppable for Silo {
     async fn stop(&self, drain: Duration) -> Result<()> {
-        self.stop(drain).await;
-        Ok(())
+        self.stop(drain).await
     }
 }
 
 impl Stoppable for Client {
     async fn stop(&self, drain: Duration) -> Result<()> {
-        self.stop(drain).await;
-        Ok(())
+        self.stop(drain).await
     }
 }
 
 impl Stoppable for Transport {
     async fn stop(&self, drain: Duration) -> Result<()> {
-        self.stop(drain).await;
-        Ok(())
+        self.stop(drain).await
     }
 }
 
@@ -123,6 +121,7 @@ impl<T: Stoppable> CoreHandle<T> {
         // A callback that was running during a fork never returns in the child.
         if host.origin.is_current() {
             let _ = host.wait(host.finalized());
+            log::flush_default();
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use quark_actors::storage::Store;
@@ -19,6 +19,7 @@ use crate::callbacks::callbacks_and_finalizers::CallbackHost;
 use crate::callbacks::stop_and_free::CoreHandle;
 use crate::calls::calls_and_queries::{CallArguments, CallOperations, quark_call_t, timeout};
 use crate::values::envelope::quark_envelope_t;
+use crate::values::request::quark_request_t;
 use crate::values::silo_info::quark_silo_list_t;
 
 /// A member of a cluster: runs handlers, owns a part of the ring and calls actors. Thread-safe until
@@ -56,7 +57,7 @@ impl quark_silo_t {
     }
 
     pub(crate) fn handle(&self) -> quark_core::Result<&CoreHandle<Silo>> {
-        let problem = "silo: is that of a turn, which only makes calls and queries";
+        let problem = "silo: is that of a turn or a request, which only makes calls and queries";
         self.handle.as_ref().ok_or_else(|| Error::new(ErrorKind::InvalidArgument, problem))
     }
 
@@ -69,10 +70,32 @@ impl quark_silo_t {
     }
 }
 
+/// The silo that requests give their handlers. Its callback host owns it.
+pub(crate) type SiloOfRequests = OnceLock<Weak<OnceLock<quark_silo_t>>>;
+
+/// Returns the silo that has received a request, for calls and queries. It is valid until the request is consumed. It is not the
+/// pointer from `quark_silo_start`: it cannot be stopped, drained or freed. NULL for NULL, for a request to a transport, and after
+/// `quark_silo_free`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_request_silo(request: *const quark_request_t) -> *const quark_silo_t {
+    fn silo_of(request: &quark_request_t) -> Option<&quark_silo_t> {
+        host::check_fork().ok()?;
+        let find =
+            || Some(host::silo_data::<SiloOfRequests>(&request.request.silo()?).get()?.upgrade()? as _);
+        request.kept_silo().get_or_init(find).as_ref()?.downcast_ref::<OnceLock<quark_silo_t>>()?.get()
+    }
+    boundary::value_or(ptr::null(), || {
+        // SAFETY: quark.h requires NULL or a live request.
+        unsafe { request.as_ref() }.and_then(silo_of).map_or(ptr::null(), ptr::from_ref)
+    })
+}
+
 /// Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
 /// including those for ownership, for at most `drain_ms` (0: not at all). Calls still in progress then fail
 /// with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
 /// later calls. Running tasks finish first. With `UINT64_MAX`, tasks and steps have no limit, and the rest has 10 s.
+///
+/// If one-way requests are left undelivered, it stops and returns `QUARK_TIMEOUT`, with their number in the message.
 ///
 /// Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
 /// stops after the callback has returned.
@@ -156,8 +179,8 @@ pub unsafe extern "C" fn quark_silo_call_async(
 }
 
 /// Sends a one-way request. Returns once it is queued on a live link to the owner or in the silo's own inbox.
-/// The handler gets it at most once; later failures are not reported. Blocks for at most `timeout_ms` (0: the
-/// default timeout).
+/// The handler gets it at most once; later failures are not reported. While the handler is behind, it waits for room, and
+/// fails with `QUARK_OVERLOADED` after `timeout_ms` (0: the default timeout).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_notify(
     silo: *const quark_silo_t,

@@ -5,8 +5,9 @@ from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, Opt
 
 from typing_extensions import disjoint_base
 
+from ._actors.base import _EitherSilo
 from ._runtime.errors import QuarkError
-from ._runtime.types import Call, Payload, Reminder, Seconds, SiloInfo, Strings
+from ._runtime.types import Call, Metadata, Payload, Reminder, Seconds, SiloInfo, Strings
 
 __all__ = [
     "__version__",
@@ -178,6 +179,14 @@ class Request:
     def encoding(self) -> str:
         """The encoding of the arguments as named by the caller, or an empty string."""
     @property
+    def silo(self) -> _EitherSilo:
+        """The silo that has received the request. Read it in the handler, or in a context that was copied from it."""
+    @property
+    def metadata(self) -> Dict[str, str]:
+        """The strings that the caller has sent beside the payload, with the first value of each key. Calls do not inherit them."""
+    def metadata_pairs(self) -> List[Tuple[str, str]]:
+        """Returns the metadata in order, with the pairs that repeat a key."""
+    @property
     def message_id(self) -> str:
         """The message id."""
     @property
@@ -241,7 +250,7 @@ class Request:
     def _after_answer(self, thread: HelperThread, listener: Callable[[Optional[BaseException]], object]) -> None: ...
     def _waited_ns(self) -> int: ...
     def _reply(self, payload: Any, bridge: Optional[Bridge] = None) -> None: ...
-    def _fail(self, message: str) -> None: ...
+    def _fail(self, message: str, code: Optional[int] = None, data: Optional[bytes] = None) -> None: ...
 
 @final
 class Scope:
@@ -343,6 +352,8 @@ class Envelope:
         anywhere: bool = ...,
         retryable: bool = ...,
         tracestate: str = ...,
+        handler_code: int = ...,
+        metadata: Metadata = ...,
     ) -> Envelope: ...
     message_id: str
     actor_id: str
@@ -366,6 +377,8 @@ class Envelope:
     anywhere: bool
     retryable: bool
     tracestate: str
+    handler_code: int
+    metadata: List[Tuple[str, str]]
     @staticmethod
     def decode(data: Payload) -> Envelope:
         """Decodes an envelope from protobuf. Raises ``ProtocolError`` if the bytes are invalid."""
@@ -461,6 +474,7 @@ class Caller:
         current: _Current,
         idempotency_key: Optional[str] = None,
         retry: Optional[bool] = None,
+        metadata: Optional[Metadata] = None,
     ) -> Any: ...
     def follow(
         self, actor_type: str, actor_id: str, log: str, start: Optional[int], last: int, timeout: Optional[Seconds]
@@ -468,14 +482,17 @@ class Caller:
     def states(self, actor_type: str, timeout: Optional[Seconds]) -> Pages: ...
     def own_store(self) -> Optional[Jobs]: ...
     def jobs(self, timeout: Optional[Seconds]) -> Jobs: ...
+    def broadcast(
+        self, bridge: Optional[Bridge], message: Tuple[str, str, Payload], timeout: Optional[Seconds], current: _Current
+    ) -> Any: ...
     def call_many(
         self, bridge: Optional[Bridge], calls: Iterable[Call], timeout: Optional[Seconds], current: _Current
     ) -> Any: ...
     def call_parts(
-        self, message: _Message, timeout: Optional[Seconds], current: _Current, or_whole: bool = False
+        self, message: _Message, timeout: Optional[Seconds], current: _Current, or_whole: bool = False, metadata: Optional[Metadata] = None
     ) -> Parts: ...
     def notify(
-        self, bridge: Optional[Bridge], message: _Message, timeout: Optional[Seconds], current: _Current
+        self, bridge: Optional[Bridge], message: _Message, timeout: Optional[Seconds], current: _Current, metadata: Optional[Metadata] = None
     ) -> Any: ...
     def send(
         self, bridge: Optional[Bridge], envelope: Envelope, timeout: Optional[Seconds], current: _Current
@@ -505,7 +522,8 @@ class Caller:
 
 @final
 class Parts:
-    def next(self, bridge: Optional[Bridge]) -> Any: ...
+    def next(self, bridge: Optional[Bridge], timeout: Optional[float] = None) -> Any: ...
+    def interrupt(self) -> None: ...
     def reply(self) -> Optional[bytes]: ...
 
 @final

@@ -5,7 +5,7 @@ Thread-safe. Ctrl-C interrupts blocking methods in the main thread. Handlers mus
 """
 
 from types import TracebackType
-from typing import Any, Iterable, Iterator, List, Literal, Optional, Type, Union, overload
+from typing import Any, Dict, Iterable, Iterator, List, Literal, Optional, Type, Union, overload
 
 from . import _package_conflict
 from ._quark import Envelope, OwnershipWatch
@@ -13,7 +13,7 @@ from ._runtime import logging, process, requests, signals
 from ._runtime.errors import NotRunningError, QuarkError
 from ._runtime.parts import BlockingParts
 from ._runtime.requests import current
-from ._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from ._runtime.types import Call, events_between, MembershipEvent, Metadata, OwnershipChange, Payload, Seconds, SiloInfo
 from ._silo.base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
 from ._workflows.step_levels import admit_request
 
@@ -28,11 +28,13 @@ class _BlockingMethods(Base):
         logging.install()
         self._context.capture()
         self._native.start(None)
+        self._note_start()
 
     def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds: by default that of the silo. Without one, running tasks and steps finish, and the rest has 10.
+        If one-way requests are left undelivered, it stops and then raises :class:`quark.QuarkTimeoutError` with their number.
         Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Ctrl-C ends everything
         immediately.
@@ -42,6 +44,7 @@ class _BlockingMethods(Base):
             self._native.stop_soon(drain, drain is not DEFAULT_DRAIN)
         else:
             process.close_dead_bridges()
+            process.release(self._lender or self)
             self._native.stop(None, drain, drain is not DEFAULT_DRAIN)
             logging.log_suppressed()
 
@@ -70,6 +73,7 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[False] = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -88,6 +92,7 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[True],
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -105,6 +110,7 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: bool = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -112,7 +118,7 @@ class _BlockingMethods(Base):
         """Calls an actor, wherever it lives, and returns the reply; see :meth:`quark.Silo.call`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         admit_request()
-        reply: Union[bytes, memoryview] = self._native.call(None, message, timeout, view, current.get(), idempotency_key, retry)
+        reply: Union[bytes, memoryview] = self._native.call(None, message, timeout, view, current.get(), idempotency_key, retry, metadata)
         return reply
 
     def call_stream(
@@ -127,10 +133,11 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> "BlockingParts[bytes]":
         """Calls an actor that answers in parts: ``for part in silo.call_stream(…)``; see :meth:`quark.Silo.call_stream`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        return BlockingParts(lambda: self._call_parts(message, timeout), bytes)
+        return BlockingParts(lambda: self._call_parts(message, timeout, metadata), bytes)
 
     @overload
     def call_many(
@@ -151,6 +158,14 @@ class _BlockingMethods(Base):
         admit_request()
         return results_or_raise(self._native.call_many(None, calls, timeout, current.get()), return_exceptions)
 
+    def broadcast(
+        self, actor_type: str, method: str, payload: Payload = b"", *, timeout: Optional[Seconds] = None
+    ) -> Dict[str, Union[bytes, QuarkError]]:
+        """Calls the handler of a type on each silo that serves it; see :meth:`quark.Silo.broadcast`."""
+        admit_request()
+        replies: Dict[str, Union[bytes, QuarkError]] = self._native.broadcast(None, (actor_type, method, payload), timeout, current.get())
+        return replies
+
     def notify(
         self,
         actor_type: str,
@@ -163,10 +178,11 @@ class _BlockingMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> None:
         """Sends a one-way request; see :meth:`quark.Silo.notify`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        self._native.notify(None, message, timeout, current.get())
+        self._native.notify(None, message, timeout, current.get(), metadata)
 
     def send(self, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends an envelope to the owner of its actor and returns the response envelope."""

@@ -1,4 +1,4 @@
-//! `bench --calls`: an echo between two processes, through Quark, ZeroMQ and one gRPC stream.
+//! `bench --calls`: an echo between two processes, through Quark, ZeroMQ and one gRPC stream, and through a generated stub.
 //!
 //! The programs in C share `dev/bench/calls/harness.c`, and those in Python `dev/bench/python/calls.py`.
 
@@ -81,6 +81,13 @@ const LIBRARIES: [&Library; 7] = [
     },
 ];
 
+/// The same servicer and stub, on Quark and on gRPC.
+const STUBS: [&Library; 2] = [
+    &Library { label: "a stub on Quark", name: "stub_on_quark", kind: WITH_PROTOC },
+    &Library { label: "a stub on gRPC", name: "stub_on_grpc", kind: WITH_PROTOC },
+];
+const WITH_PROTOC: Kind = Kind::PeerInPython { module: "grpc_tools", package: "grpcio-tools" };
+
 /// The headings of the rates, each with the callers and the bytes of a payload.
 const LOADS: [(&str, u32, u32); 3] =
     [("one at a time", 1, 64), ("256 at a time", 256, 64), ("256 at a time, 1 KiB", 256, 1024)];
@@ -93,27 +100,48 @@ fn cases(library: &'static Library) -> [Case; 3] {
 pub(super) fn tables() -> Vec<Table> {
     let rate = |case| Figure::of(case, "rate");
     let headings = LOADS.map(|(heading, ..)| heading);
-    let mut table = Table::new("calls", headings.into_iter().chain(["processor time for a call"]));
+    let mut table =
+        Table::new("calls", headings.into_iter().chain(["processor time for a call", "`notify`"]));
     for library in LIBRARIES {
         let [alone, small, large] = cases(library);
         // One call makes no batch.
         let alone = if *library == BATCHES { Cell::Empty } else { Cell::Value(rate(alone)) };
         let others = [rate(small), rate(large), Figure::of(small, "processor_us")].map(Cell::Value);
-        table.row(library.label, [alone].into_iter().chain(others));
+        let one_way = Case { work: "notify", ..small.callers(1) };
+        let is_quark = matches!(library.kind, Kind::QuarkInC { .. } | Kind::QuarkInPython);
+        let one_way = if is_quark { Cell::Value(rate(one_way)) } else { Cell::Empty };
+        table.row(library.label, [alone].into_iter().chain(others).chain([one_way]));
     }
     let mut goals = Table::new(GOALS, COLUMNS_OF_GOALS);
     for (load, least) in [1.5, 1.0, 1.0].into_iter().enumerate() {
         let rates = [&QUARK, &ZEROMQ].map(|library| rate(cases(library)[load]));
         goals.goal(&format!("calls in C, {} / ZeroMQ", headings[load]), rates, AtLeast(least));
     }
-    vec![table, goals]
+    vec![table, stubs(&mut goals), goals]
+}
+
+/// Returns the table of the stubs, and adds its goals.
+fn stubs(goals: &mut Table) -> Table {
+    let mut table = Table::new("stubs", ["on Quark", "on gRPC", "Quark / gRPC"]);
+    for (label, callers, least) in [("1 caller", 1, 2.0), ("64 callers", 64, 10.0)] {
+        let case =
+            |library| Case::new(Program::Calls(library), "call", Store::None).callers(callers).size(64);
+        let [ours, theirs] = STUBS.map(|library| Figure::of(case(library), "rate"));
+        goals.goal(
+            &format!("a stub with {label}, Quark / gRPC"),
+            [ours.clone(), theirs.clone()],
+            AtLeast(least),
+        );
+        table.row(label, [Cell::Value(ours.clone()), Cell::Value(theirs.clone()), Cell::Ratio(ours, theirs)]);
+    }
+    table
 }
 
 /// The libraries that the cases use, each once.
 pub(super) fn libraries_of(cases: &[Case]) -> Vec<&'static Library> {
     let is_used =
         |library: &&'static Library| cases.iter().any(|case| case.program == Program::Calls(library));
-    LIBRARIES.into_iter().filter(is_used).collect()
+    LIBRARIES.into_iter().chain(STUBS).filter(is_used).collect()
 }
 
 /// Returns the plan without the peers that are not installed, and a note on each of these.
@@ -142,7 +170,7 @@ pub(super) fn measure(case: &Case, seconds: f64, program: impl Fn() -> Command) 
     server.arg("serve");
     let (server, address) = serve(server)?;
     callers.arg(address).args([server.id(), case.callers, case.size].map(|number| number.to_string()));
-    callers.arg(seconds.to_string());
+    callers.arg(seconds.to_string()).args(Some(case.work).filter(|work| *work == "notify"));
     call(callers, LIMIT)
 }
 
@@ -247,7 +275,7 @@ mod tests {
     #[test]
     fn a_missing_peer_is_left_out_and_named_with_its_package() {
         let has_no_zeromq = |library: &Library| Ok(*library != ZEROMQ);
-        let (left, notes) = without_missing(&plan(Some("goals")), has_no_zeromq).unwrap();
+        let (left, notes) = without_missing(&plan(Some("calls in C,")), has_no_zeromq).unwrap();
         assert!(left.into_iter().eq(cases(&QUARK)));
         assert_eq!(
             notes,

@@ -74,6 +74,8 @@ def answer(request: Request, reply: Any, bridge: Optional[_quark.Bridge] = None)
 
 
 def fail(request: Request, error: BaseException, log: bool = True) -> None:
+    if isinstance(error, HandlerFailedError) and error.handler_code and "_quark_is_own_code" in vars(error):
+        return request._fail(describe(error), error.handler_code, vars(error).get("_quark_data"))  # An answer, not a fault.
     try:
         request._fail(describe(error))
     except Exception:
@@ -146,6 +148,14 @@ _running_context: "contextvars.ContextVar[Optional[HandlerContext]]" = contextva
 def running_handler_context() -> Optional[HandlerContext]:
     """Returns the context of the silo or transport to which the running code belongs."""
     return _running_context.get()
+
+
+def running_silo() -> Any:
+    """Returns what ``Request.silo`` stands for."""
+    context = _running_context.get()
+    if context is None or (silo := context.silo()) is None:
+        raise RuntimeError("request.silo is available only in the handler of a silo; read it before the request goes to another thread")
+    return silo
 
 
 def running_cluster() -> Optional[str]:

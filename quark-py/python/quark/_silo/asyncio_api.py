@@ -2,7 +2,7 @@
 
 import asyncio
 from types import TracebackType
-from typing import Any, AsyncIterator, Iterable, List, Literal, Optional, Tuple, Type, Union, overload
+from typing import Any, AsyncIterator, Dict, Iterable, List, Literal, Optional, Tuple, Type, Union, overload
 
 from .. import blocking as _blocking
 from .._quark import Envelope, OwnershipWatch
@@ -11,7 +11,7 @@ from .._runtime.errors import NotRunningError, QuarkError
 from .._runtime.event_loop import bridge, wait_for
 from .._runtime.parts import AsyncParts
 from .._runtime.requests import current
-from .._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from .._runtime.types import Call, events_between, MembershipEvent, Metadata, OwnershipChange, Payload, Seconds, SiloInfo
 from .._workflows.step_levels import admit_request
 from .base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, lent_as, results_or_raise
 
@@ -32,11 +32,13 @@ class _AsyncMethods(Base):
             if self._native.is_running:  # The cancellation has overtaken the result, so nobody else would stop it.
                 await self.stop()
             raise
+        self._note_start()
 
     async def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds: by default that of the silo. Without one, running tasks and steps finish, and the rest has 10.
+        If one-way requests are left undelivered, it stops and then raises :class:`quark.QuarkTimeoutError` with their number.
         Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Cancelling the task that waits for
         the stop ends everything immediately.
@@ -46,6 +48,7 @@ class _AsyncMethods(Base):
             self._native.stop_soon(drain, drain is not DEFAULT_DRAIN)
         else:
             process.close_dead_bridges()
+            process.release(self._lender or self)
             await wait_for(self._native.stop(bridge(), drain, drain is not DEFAULT_DRAIN))
             logging.log_suppressed()
 
@@ -74,6 +77,7 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[False] = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -92,6 +96,7 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: Literal[True],
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -109,6 +114,7 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
         view: bool = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
@@ -122,14 +128,14 @@ class _AsyncMethods(Base):
         ended. With ``view``, the reply is a read-only memoryview, which saves copying it to ``bytes``; its memory
         is freed when all views of it are gone or released.
 
-        ``encoding`` names the format of payload and reply for handlers that support several. ``idempotency_key`` and
-        ``retry`` are those of :meth:`actor`.
+        ``encoding`` names the format of payload and reply for handlers that support several. The handler reads ``metadata``
+        as :attr:`quark.Request.metadata`. ``idempotency_key`` and ``retry`` are those of :meth:`actor`.
 
         Raises a :class:`quark.QuarkError` if the call fails.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         admit_request()
-        future, handle = self._native.call(bridge(), message, timeout, view, current.get(), idempotency_key, retry)
+        future, handle = self._native.call(bridge(), message, timeout, view, current.get(), idempotency_key, retry, metadata)
         try:
             reply: Union[bytes, memoryview] = await future
             return reply
@@ -149,15 +155,16 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> "AsyncParts[bytes]":
         """Calls an actor that answers in parts: ``async for part in silo.call_stream(…)``.
 
-        The handler sends the parts with :meth:`quark.Request.send_part`, or yields them. They arrive in order, each once. A
-        loop that reads slowly makes the handler wait; leaving the loop stops the handler. ``timeout`` applies to the
-        first part.
+        The handler sends the parts with :meth:`quark.Request.send_part`, or yields them. They arrive in order, each once, and
+        a reply that is not empty follows as the last. A loop that reads slowly makes the handler wait; leaving the loop stops the
+        handler. ``timeout`` applies to the first part.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        return AsyncParts(lambda: self._call_parts(message, timeout), bytes)
+        return AsyncParts(lambda: self._call_parts(message, timeout, metadata), bytes)
 
     @overload
     async def call_many(
@@ -185,6 +192,19 @@ class _AsyncMethods(Base):
         begun = self._native.call_many(bridge(), calls, timeout, current.get())
         return results_or_raise(await wait_for(begun), return_exceptions)
 
+    async def broadcast(
+        self, actor_type: str, method: str, payload: Payload = b"", *, timeout: Optional[Seconds] = None
+    ) -> Dict[str, Union[bytes, QuarkError]]:
+        """Calls the handler of a type on each active silo that serves it, and returns the reply or the error of each by its id.
+
+        The ``actor_id`` of each request is the id of its silo. Raises :class:`quark.NoSiloError` if no silo serves the type, and
+        :class:`quark.InvalidArgumentError` for a type of actors.
+        """
+        admit_request()
+        begun = self._native.broadcast(bridge(), (actor_type, method, payload), timeout, current.get())
+        replies: Dict[str, Union[bytes, QuarkError]] = await wait_for(begun)
+        return replies
+
     async def notify(
         self,
         actor_type: str,
@@ -197,11 +217,14 @@ class _AsyncMethods(Base):
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
+        metadata: Optional[Metadata] = None,
     ) -> None:
         """Sends a one-way request, which is delivered at most once. Returns as soon as it is queued on a live link.
+
+        While the handler is behind, it waits for room, and raises :class:`quark.OverloadedError` after ``timeout``.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        begun = self._native.notify(bridge(), message, timeout, current.get())
+        begun = self._native.notify(bridge(), message, timeout, current.get(), metadata)
         if begun is not None:
             await wait_for(begun)
 
@@ -219,6 +242,12 @@ class _AsyncMethods(Base):
         follow an event already go by its view.
         """
         return _events(self._native, self._native.latest_view(), since)
+
+
+def begin_call(silo: Base, message: Any, timeout: Optional[Seconds], metadata: Optional[Metadata]) -> Any:
+    """Sends a call without waiting for it. Returns its future, and the handle that cancels it."""
+    admit_request()
+    return silo._native.call(bridge(), message, timeout, False, current.get(), None, None, metadata)
 
 
 async def _events(
@@ -245,8 +274,7 @@ class Silo(SiloBase, _AsyncMethods):
     return a bytes-like object (None is an empty reply) or raise, which the caller sees as ``HandlerFailedError``.
     Calls may be made from any thread and event loop.
 
-    Stop every silo: one that is garbage-collected while running disappears as in a crash, with a
-    ``ResourceWarning``.
+    A silo that has started serves until it is stopped, even if the program keeps no reference to it.
     """
 
     @property
