@@ -95,7 +95,7 @@ async def test_each_failure_refusal_and_timeout_starts_on_failure_once(quark_clu
 
         await quark_cluster.advance(minutes=11)
         handlers = await ids(admin, endings_handler)
-        await only_remain(quark_cluster, admin, *handlers, jobs["failed"].id, jobs["timed out"].id)
+        await only_remain(quark_cluster, admin, *handlers, *(jobs[how].id for how in errors))
         assert (await ask(admin.jobs(endings_work, status="failed").retry)).done == 1
         await quark_cluster.advance(100)
         await quark_cluster.settle()
@@ -103,7 +103,7 @@ async def test_each_failure_refusal_and_timeout_starts_on_failure_once(quark_clu
 
         assert (await ask(admin.jobs(endings_work).dismiss)).done == 2
         await quark_cluster.advance(minutes=11)
-        await only_remain(quark_cluster, admin, *await ids(admin, endings_handler))
+        await only_remain(quark_cluster, admin, *await ids(admin, endings_handler), jobs["refused"].id)
 
 
 async def test_on_failure_gets_a_long_refusal_without_its_middle(quark_cluster):

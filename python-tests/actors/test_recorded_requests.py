@@ -260,21 +260,21 @@ async def test_the_cancellation_of_a_job_that_a_request_holds_does_not_make_that
     async def on_the_loop() -> None:
         try:
             await recorded_mail.astart(next(tokens))
-            await quark.until("go")
+            await quark.sleep("night", DAY)
         finally:
             await recorded_mail.astart("released")
 
     def on_a_thread() -> None:
         try:
             recorded_mail.start(next(tokens))
-            quark.until("go").blocking()
+            quark.sleep("night", DAY).blocking()
         finally:
             recorded_mail.start("released")
 
     drifts = quark.task(on_the_loop if kind == "async" else on_a_thread)
-    async with Cluster() as cluster, cluster.silo("a", tasks=[drifts, recorded_mail]):
+    async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", tasks=[drifts, recorded_mail]):
         job = await drifts.astart()
-        await cluster.advance(days=1)
+        await cluster.advance(days=2)
         assert "is new or has other arguments" in (await job.info()).error
         await job.cancel()
         await cluster.advance(days=1)

@@ -172,14 +172,17 @@ impl Starter<'_> {
                 Err(error) => return Err(told(error)),
             }
         }
-        let doubts = job.info().await.map_err(told)?.doubts;
+        let info = job.info().await.map_err(told)?;
+        // docs/workflows/compensations.md: an outcome is unknown "if a crash or a stop has cut it off, and its job is cancelled".
+        let may_be_cut_off =
+            info.status == JobStatus::Cancelled && !run.ask(crate::model::Model::is_undisturbed);
         self.outwait(REFUNDS).await;
-        self.check_payment(&payment, result.ok().map(|winners| winners[0]), &doubts);
+        self.check_payment(&payment, result.ok().map(|winners| winners[0]), &info.doubts, may_be_cut_off);
         Ok(())
     }
 
     /// `kept` is the winner of a job that has succeeded.
-    fn check_payment(&self, payment: &Payment, kept: Option<usize>, doubts: &[String]) {
+    fn check_payment(&self, payment: &Payment, kept: Option<usize>, doubts: &[String], may_be_cut_off: bool) {
         let (winners, run) = (self.book.verdicts.winners.lock().unwrap(), &self.book.run);
         let (pieces, is_split) = (self.book.pieces.lock().unwrap(), run.ask(crate::model::Model::is_split));
         if let Some((winner, decided)) = winners.first() {
@@ -204,7 +207,7 @@ impl Starter<'_> {
                     format!("{piece}, with the winner {kept:?}"),
                 );
             }
-            if branch == CARD && is_in_doubt && !pieces[piece].fails_once {
+            if branch == CARD && is_in_doubt && !pieces[piece].fails_once && !may_be_cut_off {
                 run.fail("a loser's attempt with an undo finishes", piece.to_string());
             }
             if is_undone && kept.is_some() {
