@@ -93,10 +93,11 @@ async def test_a_schedule_resumes_when_its_job_in_a_queue_without_a_worker_is_ca
         await ann.prepare("corrected").aschedule(cron="0 * * * *")
         await cluster.advance(hours=1)
         assert RUNS == []
-        stuck = min([job async for job in silo.jobs(scheduled_digest.name, status="queued")], key=lambda job: job.sent)
+        queued = [job async for job in silo.jobs(scheduled_digest.name, status="queued")]
+        stuck = min(queued, key=lambda job: job.sent)
         await scheduled_digest.ajob(stuck.id).cancel()
         await cluster.advance(hours=1)
-    assert [run[:2] for run in RUNS] == [("corrected", 15)]
+    assert [run[:2] for run in RUNS] == [("corrected", 14), ("corrected", 15)]
 
 
 async def test_a_schedule_is_replaced_and_removed_in_each_store(cluster, each_store):

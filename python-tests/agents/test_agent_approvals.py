@@ -68,7 +68,6 @@ async def test_a_handler_that_leaves_out_its_wait_holds_the_job_until_it_is_take
     await shop.decide("large", "yes")
     await shop.is_held("would approve the call 'small' without coming to 'ask small'")
     await shop.deploy(shop.agent("handler", BOTH))
-    await asyncio.to_thread(shop.job._find().retry, None, False)  # As `quark jobs retry` does.
     assert (await shop.finish(), shop.paid) == (f"{DENIED}|paid", ["large"])
 
 

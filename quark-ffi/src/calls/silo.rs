@@ -71,6 +71,8 @@ impl quark_silo_t {
 }
 
 /// The silo that requests give their handlers. Its callback host owns it.
+///
+/// cbindgen:ignore
 pub(crate) type SiloOfRequests = OnceLock<Weak<OnceLock<quark_silo_t>>>;
 
 /// Returns the silo that has received a request, for calls and queries. It is valid until the request is consumed. It is not the
