@@ -296,3 +296,22 @@ async def test_a_clean_up_releases_a_lock_in_an_actor(quark_cluster, is_suspende
         with pytest.raises(quark.JobCancelled):
             await job.result(LIMIT)
         assert not await silo.actor(Latch, "1").is_locked()
+
+
+async def test_a_held_job_that_is_cancelled_does_not_clean_up_a_block_that_it_has_left():
+    names = ["publish"]
+
+    @quark.task
+    async def upload() -> None:
+        try:
+            await quark.step(names[-1], effect, "published")
+        except BaseException:
+            await quark.step("delete", effect, "deleted")
+            raise
+        await quark.sleep("week", 7 * DAY)
+
+    async with Cluster(restart_jobs=False) as cluster, serving(cluster, upload) as job:
+        await cluster.advance(days=1)
+        names.append("release")
+        await cancel(cluster, job)
+    assert effects == ["published"]

@@ -254,7 +254,7 @@ async def test_other_arguments_in_the_past_hold_the_job(quark_cluster, kind, is_
 
 
 @pytest.mark.parametrize("kind", ["async", "def"])
-async def test_the_cancellation_of_a_job_that_a_request_holds_does_not_make_that_and_cleans_up(kind):
+async def test_the_cancellation_of_a_job_that_a_request_holds_makes_no_request(kind):
     tokens = map(str, itertools.count())
 
     async def on_the_loop() -> None:
@@ -278,7 +278,7 @@ async def test_the_cancellation_of_a_job_that_a_request_holds_does_not_make_that
         assert "is new or has other arguments" in (await job.info()).error
         await job.cancel()
         await cluster.advance(days=1)
-        assert (await job.status(), runs) == ("cancelled", ["0", "released"])
+        assert (await job.status(), runs) == ("cancelled", ["0"])
 
 
 async def test_force_lets_a_new_request_in_the_past_be_made(quark_cluster):

@@ -183,3 +183,12 @@ def test_a_cancelled_job_does_not_repeat_the_step_that_has_crashed_its_worker():
     with worker("stoppers"), pytest.raises(quark.JobCancelled):
         job.result(LIMIT)
     assert (noted(), job.info().doubts) == (["charged"], ("charge",))
+
+
+@pytest.mark.one_python
+def test_a_worker_does_not_outlive_a_supervisor_that_is_killed():
+    with worker("stoppers", "--workers", "2") as one:
+        stoppers.long_export.start()
+        [pid] = wait_until(pids, "the program")
+        one.process.kill()
+        wait_until(lambda: not lives(pid), "the end of the worker and its program")

@@ -255,5 +255,5 @@ def test_compose_starts_workers_that_run_the_tasks_of_the_web_process(tmp_path: 
 def test_compose_starts_a_cluster(tmp_path: Path) -> None:
     with composed(CLUSTER, tmp_path) as compose:
         first_answer("early/apple")
-        assert wait_for_output(compose, ["status"], " healthy ", 2).count("  through the database\n") == 2
+        assert wait_for_output(compose, ["status"], " healthy ", 2).count("  through the database  Cart\n") == 2
         assert [post(f"customer-{number % 8}/apple") for number in range(16)] == [b"1\n"] * 8 + [b"2\n"] * 8

@@ -8,7 +8,7 @@ import pytest
 
 import quark
 import quark.blocking
-from support import LIMIT
+from support import LIMIT, until
 
 
 @pytest.fixture
@@ -78,3 +78,21 @@ def test_a_stop_raises_with_the_number_of_one_way_requests_that_no_handler_got(m
         finally:
             free.set()
         assert not silo.is_running
+
+
+@pytest.mark.parametrize(("count", "size"), [(1, 600_000), (1000, 0)])
+async def test_a_handler_passes_one_way_requests_on_to_its_own_id(membership, count, size):
+    ended = []
+
+    async def relay(request):
+        if request.method_name == "first":
+            await request.silo.notify("Relay", "own", "second", request.payload)
+        else:
+            ended.append(len(request.payload))
+        return b""
+
+    async with quark.Silo(membership=membership, handlers={"Relay": relay}) as silo:
+        for _ in range(count):
+            await silo.notify("Relay", "own", "first", bytes(size), timeout=LIMIT)
+        await until("all have arrived", lambda: len(ended) == count)
+    assert ended == [size] * count

@@ -146,3 +146,24 @@ async def test_a_burst_for_a_handler_that_blocks_waits_its_turn(cluster_name: st
         assert len(begun) < len(payloads)
         is_open.set()
         assert await calls == payloads
+
+
+async def test_a_stop_delivers_a_stream_whose_first_part_comes_after_its_beginning(quark_cluster):
+    has_begun = asyncio.Event()
+
+    async def late(request):
+        has_begun.set()
+        while client.silos() and client.silos()[0].status == "active":
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(0.2)  # The stop comes as far as it can.
+        for _ in range(20):
+            yield b"part"
+
+    async def read():
+        return [part async for part in client.call_stream("Late", "1", "")]
+
+    async with quark_cluster.silo("a", handlers={"Late": late}) as silo, quark_cluster.client() as client:
+        reading = asyncio.ensure_future(read())
+        await has_begun.wait()
+        await silo.stop()
+        assert await reading == [b"part"] * 20

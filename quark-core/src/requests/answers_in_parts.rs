@@ -41,13 +41,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct PartsTable {
     silo: SiloId,
     open: Mutex<BTreeMap<u64, Arc<AnswerInParts>>>,
-    /// The number of open streams.
-    count: watch::Sender<usize>,
+    /// Each answer that has yet to send its first part has a clone.
+    unbegun: Arc<()>,
 }
 
 impl PartsTable {
     pub(crate) fn new(silo: SiloId) -> Arc<Self> {
-        Arc::new(Self { silo, open: Mutex::default(), count: watch::Sender::default() })
+        Arc::new(Self { silo, open: Mutex::default(), unbegun: Arc::default() })
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<AnswerInParts>>> {
@@ -55,16 +55,18 @@ impl PartsTable {
     }
 
     fn add(&self, answer: &Arc<AnswerInParts>) {
-        let mut open = self.open();
-        open.insert(answer.id, answer.clone());
-        self.count.send_replace(open.len());
+        self.open().insert(answer.id, answer.clone());
     }
 
     fn remove(&self, id: u64) -> Option<Arc<AnswerInParts>> {
-        let mut open = self.open();
-        let removed = open.remove(&id);
-        self.count.send_replace(open.len());
-        removed
+        self.open().remove(&id)
+    }
+
+    /// An answer is open before it has given up its count, so this looks in that order.
+    async fn all_have_ended(&self) {
+        while Arc::strong_count(&self.unbegun) > 1 || !self.open().is_empty() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
     }
 
     /// Lets the handler of a request answer in parts.
@@ -76,14 +78,14 @@ impl PartsTable {
         deadline: Instant,
         is_typed: bool,
     ) -> Arc<AnswerInParts> {
-        let message_id = first.message_id.clone();
+        let (message_id, unbegun) = (first.message_id.clone(), Some(self.unbegun.clone()));
         let answer = Arc::new(AnswerInParts {
             id: fastrand::u64(1..),
             table: self.clone(),
             route,
             deadline,
             is_typed,
-            state: Mutex::new(AnswerState { first: Some(first), ..AnswerState::default() }),
+            state: Mutex::new(AnswerState { first: Some(first), unbegun, ..AnswerState::default() }),
             changed: watch::Sender::default(),
         });
         let waiting = Arc::downgrade(&answer);
@@ -145,15 +147,14 @@ impl Handler for PartsHandler {
         });
     }
 
-    /// Waits until all streams have ended and been read. Interrupts the remaining ones shortly before the deadline, so
+    /// Waits until all streams have ended and been read, also those without a part so far. Interrupts the remaining ones shortly before the deadline, so
     /// that their callers still receive the error.
     fn hand_over(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let table = self.0.clone();
         Box::pin(async move {
-            let mut count = table.count.subscribe();
             let time = deadline.saturating_duration_since(Instant::now());
             for until in [deadline - time / 10, deadline] {
-                if tokio::time::timeout_at(until, count.wait_for(|count| *count == 0)).await.is_ok() {
+                if tokio::time::timeout_at(until, table.all_have_ended()).await.is_ok() {
                     return;
                 }
                 table.interrupt();
@@ -189,6 +190,8 @@ struct AnswerState {
     parts: OutgoingParts,
     /// The response to the request; `None` once it was sent.
     first: Option<Box<Envelope>>,
+    /// Counts in its table until then.
+    unbegun: Option<Arc<()>>,
     /// No more parts can be sent: the caller stopped reading, the silo stops, or the handler replied without any part.
     is_closed: bool,
     /// The unanswered poll, and the sequence number that it asks for.
@@ -233,6 +236,7 @@ impl AnswerInParts {
             return Err(closed());
         }
         if let Some(mut first) = state.first.take() {
+            let _unbegun = state.unbegun.take();
             state.last_seen = Some(Instant::now());
             let next = self.next(&mut state, 0);
             drop(state);
@@ -322,7 +326,7 @@ impl AnswerInParts {
     /// Ends the answer with an error after the parts that were sent, and tells the handler that nobody reads any more.
     pub(crate) fn fail(&self, error: Error) {
         let mut state = self.lock();
-        state.is_closed = true;
+        (state.is_closed, state.unbegun) = (true, None);
         let then = std::mem::take(&mut state.on_closed);
         if let Some(mut first) = state.first.take() {
             drop(state);
@@ -370,7 +374,7 @@ impl ReplySink for AnswerInParts {
         let mut state = self.lock();
         let watchers = std::mem::take(&mut state.on_closed);
         if state.first.take().is_some() {
-            state.is_closed = true;
+            (state.is_closed, state.unbegun) = (true, None);
             drop(state);
             drop(watchers);
             self.changed.send_replace(());

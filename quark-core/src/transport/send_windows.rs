@@ -6,6 +6,8 @@
 //!    (`link/credits.rs`). A silo that forwards the request passes the credit on, so the last receiver slows the first sender.
 //! 3. **A request with credit always finds room**, and takes none from calls. The windows limit the memory of the receiver.
 //! 4. **An accepted request has no deadline.** It is lost only with its link or its silo, or if no silo can take it.
+//! 5. **What handlers send has wider windows of its own.** Otherwise a handler could wait for the credit of its own request, or of
+//!    those behind that.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -20,6 +22,8 @@ use crate::types::names::SiloId;
 /// The sizes of the windows, in [units](units_of).
 const ACTOR_WINDOW: u32 = 512;
 pub(super) const TYPE_WINDOW: u32 = 16 * 1024;
+/// Both sizes for what handlers send.
+const NESTED_WINDOW: u32 = 3 * TYPE_WINDOW;
 
 /// One unit for a request, and one for each KiB of its payload. A request that is larger than a window takes all of it.
 pub(super) fn units_of(request: &Envelope) -> u32 {
@@ -68,7 +72,10 @@ impl SendWindows {
         silo: &SiloId,
         request: &Envelope,
     ) -> impl Future<Output = (Credit, Front)> + use<> {
-        let of_type = self.hasher.hash_one((silo, &request.actor_type));
+        let is_nested = request.is_nested();
+        let [actor_window, type_window] =
+            if is_nested { [NESTED_WINDOW; 2] } else { [ACTOR_WINDOW, TYPE_WINDOW] };
+        let of_type = self.hasher.hash_one((silo, &request.actor_type, is_nested));
         let of_actor = self.hasher.hash_one((of_type, &request.actor_id));
         let mut in_use = self.lock();
         let mut enter = |key, size: u32| {
@@ -81,13 +88,13 @@ impl SendWindows {
             window.users += 1;
             (WindowUse(self.clone(), key), window.room.clone(), window.front.clone())
         };
-        let (actor_use, actor_room, front) = enter(of_actor, ACTOR_WINDOW);
-        let (type_use, type_room, _) = enter(of_type, TYPE_WINDOW);
+        let (actor_use, actor_room, front) = enter(of_actor, actor_window);
+        let (type_use, type_room, _) = enter(of_type, type_window);
         let units = units_of(request);
         async move {
             let front = front.acquire_owned().await.expect("never closed");
             let of_actor =
-                actor_room.acquire_many_owned(units.min(ACTOR_WINDOW)).await.expect("never closed");
+                actor_room.acquire_many_owned(units.min(actor_window)).await.expect("never closed");
             let of_type = type_room.acquire_many_owned(units).await.expect("never closed");
             (Credit::new((of_type, of_actor, actor_use, type_use)), front)
         }

@@ -43,6 +43,9 @@ impl Shared {
         let mut arrival = journal.arrive(self.number, self.is_in_branch.load(Ordering::Relaxed));
         let (is_stored, mark) = journal.entries(|all| (all.has(&self.path), all.mark(&self.path)));
         let has_inner_steps = journal.entries(|all| all.has_inner_steps(&self.path));
+        if let Some(reason) = self.swapped_child(has_inner_steps) {
+            Box::pin(self.hold(reason)).await?;
+        }
         if is_stored || has_inner_steps {
             Box::pin(self.store_skips()).await;
         }
@@ -103,6 +106,24 @@ impl Shared {
         let Some(newest) = missing else { return Ok(arrival) };
         journal.put_in_past(self.number);
         Ok(Arrival::Past { newest })
+    }
+
+    /// Returns why an open step must not go on: it has begun as a child and is a function now, or the reverse, so it would begin anew.
+    fn swapped_child(&self, has_inner_steps: bool) -> Option<String> {
+        let was_child = || self.entry(EntryKind::Begun).is_some_and(|begun| begun.child().is_some());
+        let (old, new) = match self.plan.kind {
+            StepKind::Function if was_child() => ("child", "function"),
+            StepKind::Child if has_inner_steps && !was_child() => ("function", "child"),
+            _ => return None,
+        };
+        let is_settled =
+            self.journal().entries(|all| all.has_ended(&self.path) || all.was_forced(&self.path));
+        (!is_settled && self.journal().verdict().is_none()).then(|| {
+            format!(
+                "\"{}\" has begun as a {old}, and is a {new} now. Restore the old code, or have it begin anew with `quark jobs retry --force`",
+                self.path
+            )
+        })
     }
 
     /// A new wait for a signal may be a stored one that was renamed.

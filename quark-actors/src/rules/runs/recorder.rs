@@ -44,7 +44,7 @@ pub(crate) fn recall(job: &Arc<Delivery>, level: Level, request: &Asked<'_>) -> 
         Recalled::InPast(newest) => {
             journal.set_activity(level.step(), Activity::Halted);
             job.hold(format!(
-                "{} is new or has other arguments, but the job has gone on to \"{newest}\" before; after a deploy, move it into a step with if_past; if its arguments differ between runs, as the time does, get them in a step; `quark jobs retry --force` makes it again",
+                "{} is new or has other arguments, but the job has gone on to \"{newest}\" before. Move it into a step with if_past(skip), or make it again with `quark jobs retry --force`",
                 described(request)
             ));
             let job = job.clone();

@@ -1,6 +1,7 @@
 //! What a job may still do after a cancellation or its timeout. No I/O, clocks or locks.
 //!
 //! 1. **A job that was left within its code is replayed first.** It passes what it has passed before, and halts at anything else.
+//!    If it does not get to its newest step, it has no clean-up, which would be that of a block that the job has left long ago.
 //! 2. **Then the clean-up begins, and the job's regular steps fail with `CANCELLED`.**
 //! 3. **Steps of the clean-up run, but do not wait.** A host may say which those are. Otherwise they are the steps that begin once
 //!    the code has learned of the cancellation.
@@ -54,6 +55,10 @@ impl CleanUp {
     /// Returns true if an earlier run has stored a regular step.
     pub(super) fn has_past(&self) -> bool {
         self.newest.is_some()
+    }
+
+    pub(super) fn newest(&self) -> Option<&StepPath> {
+        self.newest.as_ref().map(|(step, _)| step)
     }
 
     /// Returns true if an earlier run has gone on from the sleep with this end. A sleep stores no outcome.

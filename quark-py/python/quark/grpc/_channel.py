@@ -73,6 +73,22 @@ class Channel:
 
     stream_stream = stream_unary
 
+    def close(self, _grace: float | None = None) -> Any:
+        """Does nothing, because the links are those of the silo. With ``grpc.aio``, await it."""
+        return self.__aexit__() if self._is_async else None
+
+    def __enter__(self) -> Channel:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        pass
+
+    async def __aenter__(self) -> Channel:
+        return self
+
+    async def __aexit__(self, *_error: object) -> None:
+        pass
+
 
 class _ClientStream:
     def __init__(self, path: str) -> None:

@@ -60,10 +60,15 @@ impl Journal {
         end.is_some_and(|end| end <= now && inner.clean_up.was_passed(sleep, end))
     }
 
-    /// Lets steps of the clean-up run. Returns false if the run leaves, or has done this before.
+    /// Lets steps of the clean-up run. Returns false if the run leaves, has done this before, or is not back where the job was left.
     pub(crate) fn open_clean_up(&self) -> bool {
+        let only_waits = self.has_only_waits_ahead();
         self.change(|inner| {
+            let is_behind = inner.clean_up.phase == Phase::Replaying
+                && !only_waits
+                && inner.clean_up.newest().is_some_and(|step| inner.way.is_ahead(step));
             let opens = self.stage.get() == Stage::Running
+                && !is_behind
                 && inner.needs_clean_up()
                 && inner.clean_up.phase < Phase::Opening;
             if opens {

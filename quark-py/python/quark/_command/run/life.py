@@ -18,7 +18,7 @@ from ..._runtime import unwinding
 from ..._runtime.errors import NotRunningError
 from ..._silo import local_cluster, stores
 from ..._silo.asyncio_api import Silo
-from ..._silo.base import DEFAULT_DRAIN
+from ..._silo.base import DEFAULT_DRAIN, LIMITED_DRAIN
 from .. import output, suggestions
 from ..options import UsageError
 from ..silo import SIGNAL_DEBOUNCE
@@ -79,7 +79,7 @@ class Life:
         self._leave = asyncio.Event()
         self._signalled_at: Optional[float] = None
         self._has_given_up = self._had_tasks = False
-        self._stopped_at = 0.0
+        self._stopped_at, self._parent = 0.0, os.getppid()
         try:
             self.silo = Silo.from_env(**options)
         except TypeError as error:
@@ -139,18 +139,22 @@ class Life:
             leaving.cancel()
             finding.cancel()
             self._stopped_at = time.monotonic()
-            telling = asyncio.ensure_future(self._tell_of_commits())
+            telling = asyncio.ensure_future(self._watch_stop())
             try:
                 with unwinding.before_exit(self.silo._native):
                     await self.silo.stop()
             finally:
                 telling.cancel()
 
-    async def _tell_of_commits(self) -> None:
+    async def _watch_stop(self) -> None:
+        """A worker whose supervisor was killed ends too, because nobody else would limit its stop."""
+        end = time.monotonic() + LIMITED_DRAIN
         while self._supervisor is not None:
             await asyncio.sleep(_CHECK)
             if self.silo._native.is_committing:
                 self._tell(COMMITTING)
+            elif os.getppid() != self._parent and time.monotonic() >= end:
+                processes.abort(1)
 
     async def _replace_for_new_tasks(self, starting: "asyncio.Future[None]") -> None:
         """A silo's tasks are fixed at its start. No running job is cut off for this."""
