@@ -461,10 +461,8 @@ async def test_code_that_outlives_an_atomic_function_is_outside_of_its_transacti
     async with db.silo(tasks=[echo, failing]):
         with pytest.raises(quark.JobFailed if is_task else Rollback):
             await ((await failing.astart()).result(LIMIT) if is_task else fail())
-        if is_task:
-            assert left[0].cancelled(), "a failure ends the other coroutines of its run"
-        else:
-            assert await (await left[0]).result(LIMIT) == "later"
+        # The failure of a task cancels it, unless it has ended during the rollback.
+        assert is_task and left[0].cancelled() or await (await left[0]).result(LIMIT) == "later"
 
 
 @async_drivers

@@ -161,3 +161,12 @@ async def test_a_call_of_a_stub_has_spans_at_both_ends(cluster_name, servicer):
 
 def test_quark_itself_does_not_import_grpc():
     assert ends_well("import sys, quark; quark.Silo; print('grpc' in sys.modules)") == "False\n"
+
+
+async def test_a_channel_can_be_used_in_with_and_closed(quark_cluster):
+    async with quark_cluster.client() as client:
+        async with quark.grpc.Channel(client) as channel:
+            await channel.close()
+        with quark.grpc.Channel(client.blocking) as channel:
+            assert channel.close() is None
+        assert client.is_running

@@ -51,7 +51,7 @@ async def test_a_client_and_silos_call_each_other_and_the_log_and_the_status_say
             assert await client.call("a", "1", "echo", largest) == largest
         a.wait_for("its links go through the database.*silo=b")
         status = printed("status", "--membership", url, "--cluster", "quark")
-        assert status.count("  through the database\n") == 2 and "with `listen`" in status
+        assert status.count("  through the database  ") == 2 and "with `listen`" in status
 
 
 async def test_a_silo_that_stops_is_gone_at_once_and_has_got_its_one_way_requests_in_order(url):

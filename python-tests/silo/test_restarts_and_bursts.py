@@ -153,7 +153,7 @@ async def test_a_stop_delivers_a_stream_whose_first_part_comes_after_its_beginni
 
     async def late(request):
         has_begun.set()
-        while client.silos() and client.silos()[0].status == "active":
+        while client.silos() and client.silos()[0].status is quark.SiloStatus.ACTIVE:
             await asyncio.sleep(0.01)
         await asyncio.sleep(0.2)  # The stop comes as far as it can.
         for _ in range(20):
