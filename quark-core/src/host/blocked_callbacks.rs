@@ -36,7 +36,10 @@ impl Fate {
     /// Returns that of a handler's request.
     #[must_use]
     pub fn of(request: &Request, is_full: bool) -> Self {
-        if request.envelope().is_nested() { Self::of_nested(request, is_full) } else { Self::Waits }
+        // A handler's calls inherit the correlation id.
+        let id = request.correlation_id();
+        let is_nested = !id.is_empty() && id != request.envelope().message_id;
+        if is_nested { Self::of_nested(request, is_full) } else { Self::Waits }
     }
 
     /// Returns that of a request for which a blocked callback may wait.

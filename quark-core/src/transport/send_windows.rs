@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::requests::credit::Credit;
+use crate::requests::inherited_context;
 use crate::types::envelope::Envelope;
 use crate::types::names::SiloId;
 
@@ -72,7 +73,7 @@ impl SendWindows {
         silo: &SiloId,
         request: &Envelope,
     ) -> impl Future<Output = (Credit, Front)> + use<> {
-        let is_nested = request.is_nested();
+        let is_nested = inherited_context::current().is_some();
         let [actor_window, type_window] =
             if is_nested { [NESTED_WINDOW; 2] } else { [ACTOR_WINDOW, TYPE_WINDOW] };
         let of_type = self.hasher.hash_one((silo, &request.actor_type, is_nested));

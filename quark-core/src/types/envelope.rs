@@ -122,11 +122,6 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Returns true for a request that a handler may have made, because those inherit the correlation id.
-    pub(crate) fn is_nested(&self) -> bool {
-        !self.correlation_id.is_empty() && self.correlation_id != self.message_id
-    }
-
     /// Creates a request with the current time.
     #[must_use]
     pub fn request(
