@@ -73,7 +73,7 @@ impl SendWindows {
         silo: &SiloId,
         request: &Envelope,
     ) -> impl Future<Output = (Credit, Front)> + use<> {
-        let is_nested = inherited_context::current().is_some();
+        let is_nested = inherited_context::is_in_handler();
         let [actor_window, type_window] =
             if is_nested { [NESTED_WINDOW; 2] } else { [ACTOR_WINDOW, TYPE_WINDOW] };
         let of_type = self.hasher.hash_one((silo, &request.actor_type, is_nested));
