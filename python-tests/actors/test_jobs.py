@@ -500,10 +500,10 @@ async def test_a_def_job_beside_an_event_loop_is_told_of_its_cancellation(quark_
 
 
 @pytest.mark.parametrize("end", ["cancel_jobs", "kill"])
-def test_a_def_job_that_is_told_to_stop_gets_calls_and_turns_only_while_its_silo_lives(quark_cluster: Cluster, end: str) -> None:
+def test_a_def_job_that_is_told_to_stop_gets_no_turn_and_calls_only_while_its_silo_lives(quark_cluster: Cluster, end: str) -> None:
     with blocking.Silo("a", membership=quark_cluster.url, actors=[Mill], storage=quark_cluster.url) as silo:
         silo.actor(Mill, "1").order("endless")
         assert gate("begun").wait(LIMIT)
         quark_cluster.kill(silo) if end == "kill" else silo.actor(Mill, "1").stop()
         assert gate("ended").wait(LIMIT)
-        assert runs == ["stopped" if end == "kill" else "cleaned up"] * 2
+        assert runs == ["stopped" if end == "kill" else "cleaned up", "stopped"]

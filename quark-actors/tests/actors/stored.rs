@@ -106,7 +106,7 @@ async fn the_loser_of_a_conflict_forwards_to_the_winner_until_the_view_changes_o
     let a = start("a", "loser", &store, &network).await;
     // Stands for a silo that runs the actor too.
     let b = Silo::builder("b").membership("memory://loser".parse().unwrap()).network(&network);
-    let b = b.handler(async |_| Ok(bytes::Bytes::from("[99]"))).start().await.unwrap();
+    let b = b.handler_for("Log", async |_| Ok(bytes::Bytes::from("[99]"))).start().await.unwrap();
     let log = Log::at(&a, "ann");
     let lose = async || {
         write_as("b", &store, "ann", "[2]").await;

@@ -1017,7 +1017,7 @@ impl Delivery {
             .filter(|_| !self.is_cancelled() && !self.is_cleaning_up())
             .inspect(|reason| self.cancel(*reason));
         if let Some(journal) = self.journal.as_ref().filter(|_| self.is_cancelled()) {
-            journal.tell_of_cancellation(std::thread::current().id());
+            journal.answer_cancellation();
         }
         self.is_cancelled()
     }
@@ -1082,7 +1082,7 @@ impl Delivery {
     /// `INVALID_ARGUMENT` after the job's last turn; `CANCELLED` if this run holds the job no more.
     pub(crate) fn check_may_take_turn(&self) -> Result<()> {
         self.check_is_open()?;
-        let is_refused = self.journal.as_ref().is_some_and(|journal| journal.refuses_request());
+        let is_refused = self.journal.as_ref().is_some_and(|journal| journal.refuses_turn());
         if is_refused { Err(self.cancelled_error()) } else { Ok(()) }
     }
 

@@ -33,6 +33,8 @@ pub(super) struct CleanUp {
     steps: BTreeSet<StepPath>,
     /// The threads that have learned of the cancellation.
     told: HashSet<ThreadId>,
+    /// The code knows of it from its own question, and has got no error yet.
+    pub(super) has_only_asked: bool,
     /// The regular step that was stored last, and when.
     newest: Option<(StepPath, SystemTime)>,
     /// The method has made a call since its beginning.

@@ -124,10 +124,23 @@ impl Journal {
         }
         let is_first = !inner.clean_up.is_told(None);
         inner.clean_up.tell(thread);
+        inner.clean_up.has_only_asked = false;
         is_first
     }
 
-    /// Returns true if a call or a turn must fail, so that its code learns of the cancellation.
+    /// The same for code that has asked for it.
+    pub(crate) fn answer_cancellation(&self) {
+        let had_only_asked = self.lock().clean_up.has_only_asked;
+        let is_first = self.tell_of_cancellation(thread::current().id());
+        self.lock().clean_up.has_only_asked = is_first || had_only_asked;
+    }
+
+    /// Returns true if a turn must fail. Code that has only asked may have left its work half done, and be about to store that.
+    pub(crate) fn refuses_turn(&self) -> bool {
+        self.refuses_request() || std::mem::take(&mut self.lock().clean_up.has_only_asked)
+    }
+
+    /// Returns true if a call must fail, so that its code learns of the cancellation.
     pub(crate) fn refuses_request(&self) -> bool {
         let is_told = self.lock().clean_up.is_told(None);
         !is_told && self.tell_of_cancellation(thread::current().id())
