@@ -1,5 +1,6 @@
 """A deploy that makes a child of an open step, or the reverse, holds its job."""
 
+import asyncio
 import contextlib
 
 import pytest
@@ -11,8 +12,9 @@ from support import LIMIT
 DAY = 86_400
 
 
+@pytest.mark.parametrize("remedy", ["rollback", "force"])
 @pytest.mark.parametrize("old", ["function", "child"])
-async def test_an_open_step_that_becomes_a_child_or_stops_being_one_does_not_begin_anew(old):
+async def test_an_open_step_that_becomes_a_child_or_stops_being_one_begins_anew_only_by_force(old, remedy):
     effects, deployed = [], [old]
 
     async def order() -> None:
@@ -34,6 +36,11 @@ async def test_an_open_step_that_becomes_a_child_or_stops_being_one_does_not_beg
             with contextlib.suppress(quark.HandlerFailedError):
                 await cluster.advance(days=2)
             assert f'"order" has begun as a {old}' in (await job.info()).error
+            if remedy == "force":
+                await asyncio.to_thread(job._find().retry, None, True)
+                await cluster.advance(days=3)
+                assert (await job.status(), effects) == ("done", ["charge"] * 2)
+                return
         deployed.append(old)
         async with cluster.silo("rollback", tasks=[swapped_parent, kinds["child"]]):
             await job.result(LIMIT)

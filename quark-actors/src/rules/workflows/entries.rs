@@ -745,7 +745,8 @@ impl Entries {
 
     /// See [`Trail::was_forced`].
     pub(crate) fn was_forced(&self, path: &StepPath) -> bool {
-        self.trail.was_forced(path)
+        let is_forced = |path| self.trail.was_forced(path);
+        is_forced(path) || self.has_inner_steps(path) && self.within(path).all(is_forced)
     }
 
     /// See [`Trail::was_present`].
