@@ -48,6 +48,7 @@ __all__ = [
     "Steps",
     "Store",
     "Receipt",
+    "Recordings",
     "Request",
     "Scope",
     "HashRanges",

@@ -89,7 +89,8 @@ class Retry:
     def _numbers(self) -> List[Optional[Dict[str, Any]]]:
         """Returns what each of its layers names. The core combines them."""
         names = ("attempts", "give_up_after", "pauses")
-        return [one and {name: vars(one)[name] for name in names if vars(one)[name] is not _INHERITED} for one in self._layers()]
+        layers = (None if one is None else vars(one) for one in self._layers())
+        return [one and {name: one[name] for name in names if one[name] is not _INHERITED} for one in layers]
 
     def _never_names(self) -> Optional[List[str]]:
         """Returns `never` and `only` as a child stores them; None if one is a function."""

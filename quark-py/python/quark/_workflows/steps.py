@@ -234,7 +234,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         if not self._note_clean_up():
             return await self._follow()
         # The cancellation may be on its way yet, or come once more through a `TaskGroup`.
-        asyncio = _asynchronous()[0]
+        import asyncio
+
         task: asyncio.Task[_Result] = asyncio.create_task(self._follow())
         while not task.done():
             try:

@@ -15,7 +15,7 @@ def timer_around(task: "Optional[asyncio.Task[Any]]", level: Level) -> Optional[
         tasks = list(tasks_around(task, last=one.task))
         if line := next(filter(None, map(line_of_timer, tasks)), None):
             return line
-        task = one.waiter if one.task in map(id, tasks) else None
+        task = one.waiter if any(id(other) == one.task for other in tasks) else None
     return None
 
 

@@ -189,7 +189,8 @@ async def _as_step(name: str, decision: dict[str, Any]) -> dict[str, Any]:
     async def decide() -> dict[str, Any]:
         return decision
 
-    return await step(name, decide).if_past("run")
+    stored: dict[str, Any] = await step(name, decide).if_past("run")
+    return stored
 
 
 class Rounds:

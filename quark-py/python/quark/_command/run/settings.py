@@ -116,7 +116,8 @@ class Settings:
         if of_members == "the store":
             members, of_members = of_members, _DEFAULT
         if not self._needs_store:
-            return log.info("membership: %s (%s); cluster: %s (%s)", members, of_members, choice.cluster, of_cluster)
+            log.info("membership: %s (%s); cluster: %s (%s)", members, of_members, choice.cluster, of_cluster)
+            return
         text = "store: %s (%s); membership: %s (%s); cluster: %s (%s)"
         log.info(text, _described(self._storage), of_store, members, of_members, choice.cluster, of_cluster)
         if not self._warns:
