@@ -114,7 +114,7 @@ impl CurrentJob {
             return;
         }
         job.report(Event::Interrupted(Interruption::Crash));
-        let is_repeated = !job.context().operations().attempt_policy.fails_if_interrupted();
+        let is_repeated = !job.policy().fails_if_interrupted();
         match code.newest_step().and_then(|step| step.upgrade()) {
             // Nobody knows whether that step has taken effect.
             _ if code.runs_step_with_undo() => {

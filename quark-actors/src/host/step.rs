@@ -174,7 +174,7 @@ impl Step {
             this.note_late_end();
         }
         Box::pin(async move {
-            let is_timed = this.job().context().operations().attempt_policy.timeout().is_some();
+            let is_timed = this.job().policy().timeout().is_some();
             let _host_waits = is_timed.then(|| this.journal().host_waits(this.number));
             let next = tokio::select! {
                 biased;

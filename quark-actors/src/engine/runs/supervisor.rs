@@ -36,7 +36,7 @@ impl<'a> Supervisor<'a> {
     /// Tells the code to stop when a time limit has passed, or the job has a verdict.
     pub(super) async fn keep_limits(&self) {
         let attempt = async {
-            if let Some(limit) = self.job().context().operations().attempt_policy.timeout() {
+            if let Some(limit) = self.job().policy().timeout() {
                 Box::pin(self.keep_attempt_timeout(limit)).await;
             }
         };

@@ -53,7 +53,7 @@ impl<'a> TaskLog<'a> {
     }
 
     fn must_not_repeat(&self) -> bool {
-        self.run.context().operations().attempt_policy.fails_if_interrupted()
+        self.run.policy().fails_if_interrupted()
     }
 
     fn fails_as_interrupted(&self) -> bool {
@@ -83,7 +83,7 @@ impl<'a> TaskLog<'a> {
 
     /// Names a task that a stop cuts off without a grace.
     pub(crate) fn cut_off(&self) {
-        let has_grace = self.run.context().operations().attempt_policy.grace().is_some();
+        let has_grace = self.run.policy().grace().is_some();
         if !has_grace && self.run.has_begun() && !self.run.is_given_up() {
             self.warn(
                 "is cut off at the end of the drain time; give it more time with --drain, or time to clean up with a grace",
@@ -98,7 +98,7 @@ impl<'a> TaskLog<'a> {
         let why = match reason {
             StopReason::JobTimeout => format!("timed out{}", after(self.run.time_limit())),
             StopReason::AttemptTimeout => {
-                format!("timed out{}", after(self.run.context().operations().attempt_policy.timeout()))
+                format!("timed out{}", after(self.run.policy().timeout()))
             }
             StopReason::StepTimeout => "timed out".to_owned(),
             StopReason::Cancelled => "was cancelled".to_owned(),

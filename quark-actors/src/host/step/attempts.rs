@@ -223,13 +223,11 @@ impl Shared {
             Report::Refused(error) => return self.end_after(took, Err(error.uncaught())).await,
             Report::Failed(error) => self.rules().retry.judge(error),
             Report::TimedOut if self.is_stopped_by_attempt_timeout(took) => {
-                Interruption::timeout_error(self.job().context().operations().attempt_policy)
+                Interruption::timeout_error(self.job().policy())
             }
             Report::TimedOut => {
                 TaskLog::of(self.job()).inspect(|log| log.step_timed_out(&self.path.to_string(), limit));
-                if kind == StepKind::Function
-                    && self.job().context().operations().attempt_policy.fails_if_interrupted()
-                {
+                if kind == StepKind::Function && self.job().policy().fails_if_interrupted() {
                     self.job().report(Event::Interrupted(Interruption::StepTimeout));
                     self.job().leave();
                     return self.go_on().await;

@@ -32,6 +32,7 @@ use crate::rules::workflows::{
 };
 use crate::storage::commit::RowChange;
 use crate::storage::{ActorKey, NEVER, from_millis, whole_millis};
+use crate::values::attempt_policy::AttemptPolicy;
 use crate::values::reminder::DueCall;
 use crate::values::retry::Retry;
 use crate::values::retry::is_turn_timeout;
@@ -79,6 +80,7 @@ pub(crate) struct Delivery {
     context: Arc<TypeContext>,
     work: StoredWork,
     operation: Operation,
+    policy: AttemptPolicy,
     /// The reminder that has started this job.
     due_call: Option<Box<DueCall>>,
     /// What the step of its parent has given. It inherits from the policy of its type.
@@ -117,10 +119,10 @@ impl Delivery {
         reading: Reading,
         journal: Option<Arc<Journal>>,
     ) -> Arc<Self> {
-        let operation = work.operation(run.history());
+        let (operation, policy) = (work.operation(run.history()), run.policy());
         let code = journal.as_ref().map(|_| {
             let default = context.options().turn_timeout.min(context.job_policy().longest_ending);
-            Arc::new(JobCode::new(Grace::new(context.operations().attempt_policy.grace(), default)))
+            Arc::new(JobCode::new(Grace::new(policy.grace(), default)))
         });
         let (run, (key_watch, rest, result, stop_flag, can_be_interrupted, interrupt)) =
             (Watched::new(run), Default::default());
@@ -131,6 +133,7 @@ impl Delivery {
             reports: work.job().map(Reports::of).unwrap_or_default(),
             work,
             operation,
+            policy,
             reading,
             run,
             key_watch,
@@ -186,6 +189,10 @@ impl Delivery {
         &self.operation
     }
 
+    pub(crate) fn policy(&self) -> AttemptPolicy {
+        self.policy
+    }
+
     pub(crate) fn due_call(&self) -> Option<&DueCall> {
         self.due_call.as_deref()
     }
@@ -209,7 +216,7 @@ impl Delivery {
             && self.may_be_due_to_stop(error)
         {
             self.report(Event::Interrupted(Interruption::Stop));
-            event = if self.context.operations().attempt_policy.fails_if_interrupted() && self.has_begun() {
+            event = if self.policy.fails_if_interrupted() && self.has_begun() {
                 Event::Failed(Interruption::failure_in_stop(error))
             } else {
                 self.report(Event::Cancelled);
@@ -253,7 +260,7 @@ impl Delivery {
         // Nobody waits for a change of the history.
         let is_awaited = match event {
             Event::StepsBegin | Event::Progressed | Event::HostWaits | Event::WaitsForLimit => false,
-            Event::CodeBegins => self.context.operations().attempt_policy.timeout().is_some(),
+            Event::CodeBegins => self.policy.timeout().is_some(),
             _ => true,
         };
         self.run.change(|run| {
@@ -994,8 +1001,7 @@ impl Delivery {
 
     /// Returns true if the host raises an exception in the code's threads once that is given up, because its process is about to exit.
     pub(crate) fn is_unwound_at_end(&self) -> bool {
-        self.context.operations().attempt_policy.grace().is_some()
-            && self.context.task_slots().is_some_and(TaskSlots::are_unwound)
+        self.policy.grace().is_some() && self.context.task_slots().is_some_and(TaskSlots::are_unwound)
     }
 
     /// Begins the grace that follows the time for a stop. A thread learns of that only if it [asks](Self::should_stop), so its work

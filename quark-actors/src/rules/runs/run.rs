@@ -692,6 +692,10 @@ impl Run {
 
     // ---- Queries -------------------------------------------------------------------------------------------------
 
+    pub(crate) fn policy(&self) -> AttemptPolicy {
+        self.policy
+    }
+
     pub(crate) fn state(&self) -> &State {
         &self.state
     }

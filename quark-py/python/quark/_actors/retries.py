@@ -156,8 +156,11 @@ def final(error: _Error) -> _Error:
     return error
 
 
-def is_final(policy: Retry, error: BaseException, actor_type: str, given: Optional[List[str]] = None) -> bool:
-    """Returns whether the policy never repeats this exception. The names that a child was `given` inherit from it."""
+def is_final(policy: Retry, error: BaseException, actor_type: Optional[str], given: Optional[List[str]] = None) -> bool:
+    """Returns whether the policy never repeats this exception. The names that a child was `given` inherit from it.
+
+    If a function of the policy fails, the log names `actor_type`. Without one, nothing is logged.
+    """
     if "_quark_is_final" in vars(error):
         return True
     layers = [layer for layer in policy._layers() if layer is not None]
@@ -173,7 +176,8 @@ def is_final(policy: Retry, error: BaseException, actor_type: str, given: Option
             return isinstance(error, selection) if isinstance(selection, tuple) else bool(selection(error))
         except BaseException as problem:  # The step must end, whatever the function does.
             text = "`%s` of %s.retry_policy failed, and counts as %s"
-            logging.log_failure("quark.handler", actor_type, problem, text, option, actor_type, after_failure)
+            if actor_type is not None:
+                logging.log_failure("quark.handler", actor_type, problem, text, option, actor_type, after_failure)
             return after_failure
 
     is_never = any(selects("never", layer.never, False) for layer in layers)

@@ -146,9 +146,9 @@ class Definition:
         return method
 
     def _is_timeout_final(self, retry: Retry, limit: Optional[Seconds]) -> bool:
-        """Asks the policy in advance, because code that is given up raises nothing."""
+        """Asks the policy in advance, because code that is given up raises nothing. A start may set the limit too."""
         if limit is None:
-            return False
+            return is_final(retry, TimeoutError("the attempt took longer than attempt_timeout"), None)
         return is_final(retry, TimeoutError(f"the attempt took longer than attempt_timeout={limit}"), self.name)
 
     def _in_last_turn(self) -> Callable[..., Any]:
