@@ -42,6 +42,8 @@ public:
     Terms expires_at(std::chrono::system_clock::time_point time) const { return at("expires", time); }
     /// Names a tenant. Within a task and a priority, workers go round the keys that have ready jobs.
     Terms fairness_key(std::string_view key) const { return text("fairness_key", key); }
+    /// Limits each run of a task, in place of the task's own `attempt_timeout`.
+    Terms attempt_timeout(std::chrono::milliseconds time) const { return after("attempt_timeout", time); }
     /// Adds an entry that the job reads with Beside::start_context(), and that its children inherit.
     Terms context(std::string_view name, std::string_view value) const {
         detail::Arguments given;

@@ -1,4 +1,4 @@
-"""The options `expires` and `context` of a start, times in place of durations, and bad options."""
+"""The options `expires`, `context` and `attempt_timeout` of a start, times in place of durations, and bad options."""
 
 import asyncio
 import contextlib
@@ -273,6 +273,35 @@ async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):
             assert len(runs) == count
 
 
+async def test_a_start_gives_its_job_a_longer_limit_than_its_task_has(quark_cluster, each_store):
+    @quark.task(retry=ONCE, attempt_timeout=0.05)
+    async def slow_export() -> None:
+        await asyncio.sleep(0.3)
+
+    async with quark_cluster.silo("a", tasks=[slow_export], **each_store):
+        await (await slow_export.using(attempt_timeout=timedelta(hours=1)).astart()).result(LIMIT)
+        with pytest.raises(quark.JobFailed, match="attempt_timeout=0.05"):
+            await (await slow_export.astart()).result(LIMIT)
+
+
+@pytest.mark.parametrize(
+    ("never", "attempts"), [((), 2), (TimeoutError, 1), (lambda error: error.status < 500, 2)]
+)
+async def test_the_policy_of_a_task_without_a_limit_decides_about_that_of_a_start(
+    quark_cluster, runs, caplog, never, attempts
+):
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01), never=never))
+    async def endless_export() -> None:
+        runs.append("export")
+        await asyncio.Event().wait()
+
+    async with quark_cluster.silo("a", tasks=[endless_export]):
+        assert "retry_policy failed" not in caplog.text
+        with pytest.raises(quark.JobFailed, match="attempt_timeout=0.05"):
+            await (await endless_export.using(attempt_timeout=0.05).astart()).result(LIMIT)
+    assert len(runs) == attempts
+
+
 @pytest.mark.parametrize(
     ("options", "kind", "message"),
     [
@@ -282,6 +311,8 @@ async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):
         ({"expires": -1}, quark.InvalidArgumentError, "expires=0: must be above 0"),
         ({"expires": "soon"}, TypeError, "expires='soon'"),
         ({"expires": PAST, "delay": PAST}, quark.InvalidArgumentError, "expires=2020.*must be later than the end"),
+        ({"attempt_timeout": 0}, quark.InvalidArgumentError, "attempt_timeout=0"),
+        ({"attempt_timeout": PAST}, TypeError, "attempt_timeout=datetime"),
         ({"queue": ""}, quark.InvalidArgumentError, 'queue="": must not be empty'),
         ({"queue": "ä" * 128}, quark.InvalidArgumentError, "queue=.*is 256 bytes long, the limit is 255"),
         ({"queue": 7}, TypeError, "queue=7: must be str"),

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import time
 from datetime import datetime, timedelta, timezone
 
 import psycopg
@@ -21,6 +22,8 @@ LATER = datetime(2100, 1, 1, tzinfo=timezone.utc)
 
 @quark.task(retry=quark.Retry(attempts=1))
 def probed(what: str) -> dict[str, str]:
+    while what == "hangs" and not quark.current_request().is_abandoned:
+        time.sleep(0.01)
     return quark.current_job().context
 
 
@@ -124,6 +127,10 @@ async def test_each_option_holds(db, way):
         assert columns == [7, "big", "acme", None]
         assert await probed.ajob(job).result(LIMIT) == OPTIONS["context"]
 
+        await start(way, db, silo, "hangs", attempt_timeout=0.05)
+        timed_out, *_ = await row_of(db, "hangs", "failed")
+        assert "took longer than attempt_timeout=0.05" in (await probed.ajob(timed_out).info()).error
+
         await start(way, db, silo, "delayed", id="x", delay=3600 if way == "schedule" else LATER.isoformat())
         delayed, *_, until = await row_of(db, "delayed", "queued")
         assert until == LATER or way == "schedule" and until > quark.now() + timedelta(minutes=50)
@@ -163,6 +170,9 @@ async def test_an_export_keeps_the_options(db, tmp_path):
         ({"delay": "2030-01-01T08:00"}, 'delay="2030-01-01T08:00": must be a number of seconds, or a time with a'),
         ({"expires": 0}, "expires=0: must be above 0"),
         ({"expires": "2020-01-01T08:00Z", "delay": 60}, 'expires="2020-01-01T08:00Z": must be later than the end'),
+        ({"attempt_timeout": 0}, "attempt_timeout=0: must be a number of seconds above 0"),
+        ({"attempt_timeout": "5"}, 'attempt_timeout="5": must be a number of seconds above 0'),
+        ({"attempt_timeout": 1e9}, "attempt_timeout=1000000000.0: must be a number of seconds above 0, and at most"),
         ({"priority": 1.5}, "priority=1.5: must be a whole number"),
         ({"priority": 101}, "priority=101: must be -100 to 100"),
         ({"if_exists": "skip"}, "if_exists='skip': needs an id"),

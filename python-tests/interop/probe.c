@@ -238,6 +238,7 @@ static long start_task(quark_turn_t *turn, const char *id, const char *number, q
     quark_start_options_set_text(options, "queue", "probes");
     quark_start_options_set_time(options, "expires", 4102444800000);
     quark_start_options_set_text(options, "fairness_key", "acme");
+    quark_start_options_set_duration_ms(options, "attempt_timeout", 3600000);
     quark_start_options_add_context(options, "request", "7");
     quark_jobs_t *jobs = NULL;
     quark_bytes_t *bytes = NULL;

@@ -182,7 +182,7 @@ private:
         if (kind == "@start") {
             const quark::jobs::Jobs jobs(probe.own_silo());
             const quark::Letter letter = quark::jobs::task("answer_plus", std::stol(script)).id(name);
-            const auto terms = quark::jobs::Terms().delay(100ms).priority(1).if_exists("skip").queue("probes").expires(1h).fairness_key("acme").context("request", "7");
+            const auto terms = quark::jobs::Terms().delay(100ms).priority(1).if_exists("skip").queue("probes").expires(1h).fairness_key("acme").attempt_timeout(1h).context("request", "7");
             const std::string job = (jobs.start_with(letter, terms), jobs.start_with(letter, terms));
             for (int count = 0; count < 2; ++count) jobs.signal_task("answer_plus", name, "answer", 2, "once");
             return jobs.signal_task("answer_plus", name, "answer", 0) ? std::to_string(jobs.result<long>(job)) : "none";

@@ -255,6 +255,7 @@ fn take_step<'a>(
                     .queue("probes")
                     .expires(Duration::from_secs(3_600))
                     .fairness_key("acme")
+                    .attempt_timeout(Duration::from_secs(3_600))
                     .context("request", "7");
                 jobs.start(task.clone()).await?;
                 let job = jobs.start(task).await?;

@@ -252,6 +252,13 @@ async def an_attempt_that_hangs_is_given_up_and_the_next_one_knows_of_it(stage):
 
 
 @scenario(max_tasks=1)
+async def the_limit_of_a_start_replaces_that_of_its_task(stage):
+    job = await start(stage, fragile.using(attempt_timeout=0.25), f"fresh {stage.gate}")
+    with pytest.raises(quark.JobFailed, match="the attempt took longer than attempt_timeout=0.25;"):
+        await job.result()
+
+
+@scenario(max_tasks=1)
 async def a_task_that_must_not_run_twice_fails_when_it_is_cut_off_until_somebody_retries_it(stage):
     job = await start(stage, fragile, f"{stage.runs} fresh {stage.gate}")
     with pytest.raises(quark.JobFailed, match="Interrupted: the attempt took longer than attempt_timeout=1;"):

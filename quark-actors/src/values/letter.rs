@@ -142,6 +142,11 @@ impl Letter {
         self.with_terms(|terms| terms.fairness_key = Some(key.into()))
     }
 
+    /// Limits each run of a task, in place of the task's own `attempt_timeout`.
+    pub fn attempt_timeout(self, timeout: Duration) -> Self {
+        self.with_terms(|terms| terms.set_attempt_timeout(timeout))
+    }
+
     /// Adds an entry to the [context](crate::messages::Operation::context) of a job or a task, which has at most 4 KiB.
     pub fn context(self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.with_terms(|terms| _ = terms.context.insert(name.into(), value.into()))

@@ -94,7 +94,7 @@ pub unsafe extern "C" fn quark_start_options_set_number(
     unsafe { quark_start_options_t::set(options, option, || Ok(OptionValue::Integer(number))) }
 }
 
-/// Sets the option `delay` or `expires` to a duration. `delay` counts from each start, and `expires` from the end of the delay.
+/// Sets the option `delay`, `expires` or `attempt_timeout` to a duration. `delay` counts from each start, and `expires` from the end of the delay.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`.
 #[unsafe(no_mangle)]

@@ -42,6 +42,7 @@ impl Terms<'_> {
             let value = match StartOptions::kind_of(name).or_raise(py)? {
                 OptionKind::Text => OptionValue::Text(args::text(name, &value)?),
                 OptionKind::Integer => OptionValue::Integer(args::number(name, &value)?),
+                OptionKind::Duration => OptionValue::After(args::timeout(name, &value)?.unwrap_or_default()),
                 OptionKind::Moment if value.is_instance_of::<PyDateTime>() => {
                     OptionValue::At(time(name, &value)?)
                 }

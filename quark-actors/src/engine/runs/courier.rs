@@ -134,7 +134,13 @@ impl Courier<'_> {
         if let Some(follower) = work.job().filter(|job| job.is_waiting_follower()) {
             may_have_entries |= Box::pin(cron_jobs::cancel_if_unscheduled(self.link, follower)).await?;
         }
-        let (policy, retry) = (self.context.operations().attempt_policy, work.retry());
+        let (of_type, retry) = (self.context.operations().attempt_policy, work.retry());
+        let policy = work
+            .body()
+            .terms
+            .as_ref()
+            .and_then(|terms| terms.attempt_policy(of_type).ok())
+            .unwrap_or(of_type);
         let mut run = Run::new(kind, work.history().clone()).with_policy(policy);
         let cx = run_context(self.context, false).with_retry(retry.as_ref());
         let found =

@@ -1975,9 +1975,9 @@ BEGIN
         PERFORM quark.refuse_option('options', options, 'must be an object, as in {"queue": "big"}');
     END IF;
     FOR option, given IN SELECT * FROM jsonb_each(options) LOOP
-        IF option NOT IN ('delay', 'priority', 'if_exists', 'queue', 'expires', 'fairness_key', 'context') THEN
+        IF option NOT IN ('delay', 'priority', 'if_exists', 'queue', 'expires', 'fairness_key', 'context', 'attempt_timeout') THEN
             PERFORM quark.refuse_option('option', to_jsonb(option),
-                'is unknown; the options of a start are delay, priority, if_exists, queue, expires, fairness_key, context');
+                'is unknown; the options of a start are delay, priority, if_exists, queue, expires, fairness_key, context, attempt_timeout');
         END IF;
         CONTINUE WHEN given = 'null';
         IF option = 'delay' THEN
@@ -1986,6 +1986,11 @@ BEGIN
             SELECT * INTO expires_ms, expires_at FROM quark.read_moment(option, given);
         ELSIF option = 'context' THEN
             terms := terms || quark.context_fields(given);
+        ELSIF option = 'attempt_timeout' THEN
+            IF jsonb_typeof(given) <> 'number' OR given <= '0' OR given > '31622400' THEN
+                PERFORM quark.refuse_option(option, given, 'must be a number of seconds above 0, and at most 31622400');
+            END IF;
+            terms := terms || quark.number_field(15, ceil(1000 * given::numeric)::int8);
         ELSIF option = 'priority' THEN
             IF given::text !~ '^-?\d{1,9}$' THEN PERFORM quark.refuse_option(option, given, 'must be a whole number'); END IF;
             priority := given::int4;

@@ -22,6 +22,7 @@ use crate::base::clock::Clock;
 use crate::storage::jobs::Expiry;
 use crate::storage::queues::MessageId;
 use crate::storage::{NEVER, from_millis, to_millis};
+use crate::values::attempt_policy::AttemptPolicy;
 use crate::values::retry::StoredRetry;
 
 /// The method of every task. Its name is the type of its actor.
@@ -106,6 +107,9 @@ pub(crate) struct Terms {
     /// `delay` as a time, in Unix milliseconds. It takes precedence over `delay_ms`.
     #[prost(int64, optional, tag = "13")]
     delay_until: Option<i64>,
+    /// Overrides the `attempt_timeout` of the task.
+    #[prost(uint64, optional, tag = "15")]
+    attempt_timeout_ms: Option<u64>,
     /// The caller has chosen the id of this task. A stored job may lack this mark; see `Body::has_chosen_id`.
     #[prost(bool, tag = "20")]
     pub(crate) has_chosen_id: bool,
@@ -224,6 +228,19 @@ impl Terms {
         self.timeout_ms = timeout.map(millis);
     }
 
+    pub(crate) fn set_attempt_timeout(&mut self, timeout: Duration) {
+        self.attempt_timeout_ms = Some(millis(timeout));
+    }
+
+    /// Returns the policy of a task with what this start changes of it.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a limit that no task could have.
+    pub(crate) fn attempt_policy(&self, mut of_task: AttemptPolicy) -> Result<AttemptPolicy> {
+        self.attempt_timeout_ms.map_or(Ok(()), |limit| of_task.set_timeout(Duration::from_millis(limit)))?;
+        Ok(of_task)
+    }
+
     /// # Errors
     /// `INVALID_ARGUMENT` for an invalid value, and for options that do not go together, or with the receiver.
     pub(crate) fn check(&self, has_id: bool) -> Result<()> {
@@ -242,6 +259,12 @@ impl Terms {
                 return Err(Error::invalid(option, value, problem));
             } else if self.has_expiry() {
                 return Err(self.refusal_of_expires(problem));
+            } else if let Some(limit) = self.attempt_timeout_ms {
+                return Err(Error::invalid(
+                    "attempt_timeout",
+                    format_args!("{}", limit as f64 / 1_000.0),
+                    problem,
+                ));
             }
         }
         self.check_expiry_follows(self.end_of_delay())
@@ -272,6 +295,7 @@ impl Terms {
         if self.expires_ms == Some(0) {
             return Err(self.refusal_of_expires("must be above 0"));
         }
+        self.attempt_policy(AttemptPolicy::default())?;
         self.queue.as_deref().map_or(Ok(()), check_queue)?;
         self.fairness_key.iter().try_for_each(|key| host::check_name("fairness_key", key, MAX_INDEXED))?;
         self.check_context()

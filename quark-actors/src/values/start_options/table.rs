@@ -16,6 +16,8 @@ pub enum OptionKind {
     Text,
     /// A whole number.
     Integer,
+    /// A duration.
+    Duration,
     /// A duration from the start, or a time.
     Moment,
     /// A map of strings, which adds to an earlier one.
@@ -29,7 +31,7 @@ pub enum OptionValue {
     Text(String),
     /// See [`OptionKind::Integer`].
     Integer(i32),
-    /// A [moment](OptionKind::Moment) that is a duration.
+    /// A [duration](OptionKind::Duration), which may stand for a [moment](OptionKind::Moment).
     After(Duration),
     /// A [moment](OptionKind::Moment) on the store's clock.
     At(SystemTime),
@@ -38,12 +40,13 @@ pub enum OptionValue {
 }
 
 impl OptionValue {
-    fn kind(&self) -> OptionKind {
+    fn words(&self) -> &'static str {
         match self {
-            Self::Text(_) => OptionKind::Text,
-            Self::Integer(_) => OptionKind::Integer,
-            Self::After(_) | Self::At(_) => OptionKind::Moment,
-            Self::Strings(_) => OptionKind::Strings,
+            Self::Text(_) => OptionKind::Text.words(),
+            Self::Integer(_) => OptionKind::Integer.words(),
+            Self::After(_) => OptionKind::Duration.words(),
+            Self::At(_) => "a time",
+            Self::Strings(_) => OptionKind::Strings.words(),
         }
     }
 
@@ -68,6 +71,7 @@ pub(crate) fn time_text(time: SystemTime) -> String {
 enum Setter {
     Text(fn(&mut Terms, String) -> Result<()>),
     Integer(fn(&mut Terms, i32)),
+    Duration(fn(&mut Terms, Duration)),
     Moment(fn(&mut Terms, Duration), fn(&mut Terms, SystemTime)),
     Strings(fn(&mut Terms, BTreeMap<String, String>)),
 }
@@ -79,7 +83,7 @@ struct Row {
 }
 
 /// A new option needs a row here, a field of [`Terms`], and a branch of `quark.start_task_with` in the schema of PostgreSQL.
-const OPTIONS: [Row; 7] = [
+const OPTIONS: [Row; 8] = [
     Row {
         name: "delay",
         set: Setter::Moment(Terms::set_delay, Terms::set_delay_until),
@@ -121,6 +125,11 @@ const OPTIONS: [Row; 7] = [
         set: Setter::Strings(|terms, strings| terms.context.extend(strings)),
         get: |terms| (!terms.context.is_empty()).then(|| OptionValue::Strings(terms.context.clone())),
     },
+    Row {
+        name: "attempt_timeout",
+        set: Setter::Duration(Terms::set_attempt_timeout),
+        get: |terms| moment(terms.attempt_timeout_ms, None),
+    },
 ];
 
 fn moment(after_ms: Option<u64>, at: Option<i64>) -> Option<OptionValue> {
@@ -140,6 +149,7 @@ impl Row {
         match self.set {
             Setter::Text(_) => OptionKind::Text,
             Setter::Integer(_) => OptionKind::Integer,
+            Setter::Duration(_) => OptionKind::Duration,
             Setter::Moment(..) => OptionKind::Moment,
             Setter::Strings(_) => OptionKind::Strings,
         }
@@ -149,11 +159,11 @@ impl Row {
         match (&self.set, value) {
             (Setter::Text(set), OptionValue::Text(text)) => set(terms, text)?,
             (Setter::Integer(set), OptionValue::Integer(number)) => set(terms, number),
-            (Setter::Moment(set, _), OptionValue::After(time)) => set(terms, time),
+            (Setter::Duration(set) | Setter::Moment(set, _), OptionValue::After(time)) => set(terms, time),
             (Setter::Moment(_, set), OptionValue::At(time)) => set(terms, time),
             (Setter::Strings(set), OptionValue::Strings(strings)) => set(terms, strings),
             (_, value) => {
-                let problem = format!("must be {}, not {}", self.kind().words(), value.kind().words());
+                let problem = format!("must be {}, not {}", self.kind().words(), value.words());
                 return Err(Error::invalid(self.name, format_args!("{}", value.json()), &problem));
             }
         }
@@ -166,6 +176,7 @@ impl OptionKind {
         match self {
             Self::Text => "a string",
             Self::Integer => "a whole number",
+            Self::Duration => "a duration",
             Self::Moment => "a duration or a time",
             Self::Strings => "a map of strings",
         }
@@ -241,6 +252,7 @@ mod tests {
             ("fairness_key", text("acme")),
             ("context", strings("request", "7")),
             ("context", strings("locale", "de")),
+            ("attempt_timeout", OptionValue::After(Duration::from_millis(2_500))),
         ] {
             options.set(name, value).unwrap();
         }
@@ -249,7 +261,7 @@ mod tests {
         let stored = StartOptions(Terms::decode(&*terms.encode_to_vec()).unwrap());
         let wanted = json!({
             "delay": "2027-01-15T08:00:00.25Z", "priority": -3, "if_exists": "replace", "queue": "big", "expires": 1.5,
-            "fairness_key": "acme", "context": {"locale": "de", "request": "7"},
+            "fairness_key": "acme", "context": {"locale": "de", "request": "7"}, "attempt_timeout": 2.5,
         });
         assert_eq!(stored.json().parse::<Value>().unwrap(), wanted);
         assert_eq!(wanted.as_object().unwrap().len(), OPTIONS.len());
@@ -267,6 +279,12 @@ mod tests {
             ("fairness_key", text("a\n"), "fairness_key=\"a\\n\": must not contain control characters"),
             ("expires", OptionValue::After(Duration::ZERO), "expires=0: must be above 0"),
             ("context", strings("a", &"x".repeat(4_096)), "context: has 4097 bytes, the limit is 4096"),
+            ("attempt_timeout", OptionValue::After(Duration::ZERO), "attempt_timeout=0: must be above 0"),
+            (
+                "attempt_timeout",
+                OptionValue::At(from_millis(0)),
+                "attempt_timeout=\"1970-01-01T00:00:00Z\": must be a duration, not a time",
+            ),
             ("context", strings("a", "\0"), "context: the entry \"a\" must not contain the character NUL"),
         ] {
             let mut options = StartOptions::default();

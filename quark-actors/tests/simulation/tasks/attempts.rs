@@ -1,4 +1,4 @@
-//! Tasks with an `attempt_timeout`, which are repeated or fail when they are interrupted, and which report their progress.
+//! Tasks with an `attempt_timeout` of their own or of their start, which are repeated or fail when they are interrupted, and which report their progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ pub(super) fn tasks(book: &Arc<Book>, silo: SiloId) -> [Task; 2] {
         let book = book.clone();
         Task::new(name, move |job, piece, waits, hangs| run(book.clone(), silo, job, piece, waits, hangs))
             .retry_policy(policy())
-            .attempt_timeout(ATTEMPT_TIMEOUT)
+            .attempt_timeout(if name == "Fragile" { ATTEMPT_TIMEOUT } else { Duration::from_secs(86_400) })
             .grace(millis(300))
             .if_interrupted(choice)
     })
@@ -71,8 +71,9 @@ impl Starter<'_> {
     pub(super) async fn interrupt(&self, name: &'static str) -> Result<(), String> {
         sleep(up_to(millis(3_000))).await;
         let (piece, hangs) = (self.book.add(|piece| piece.is_task = false), one_in(2));
-        let job = self.start(Letter::task(name, (piece, one_in(3), hangs))).await?;
-        let (job, is_fragile) = (self.jobs[1].job(job.id().clone()), name == "Fragile");
+        let (task, is_fragile) = (Letter::task(name, (piece, one_in(3), hangs)), name == "Fragile");
+        let job = self.start(if is_fragile { task } else { task.attempt_timeout(ATTEMPT_TIMEOUT) }).await?;
+        let job = self.jobs[1].job(job.id().clone());
         for tries in 1.. {
             let result = job.result::<usize>(None).await;
             let runs = self.book.pieces.lock().unwrap()[piece].runs.len();

@@ -40,7 +40,9 @@ class Letter(NamedTuple):
     max_payload: Optional[int] = None
 
 
-_OPTIONS_OF_START = ("id", "delay", "priority", "if_exists", "idempotency_key", "queue", "expires", "fairness_key", "context")
+_OPTIONS_OF_START = (
+    "id", "delay", "priority", "if_exists", "idempotency_key", "queue", "expires", "fairness_key", "context", "attempt_timeout",
+)
 
 #: Surrounds the sending of a letter. ``quark.otel`` replaces it, to put a span into the letter.
 sending: "Callable[[Letter], ContextManager[Letter]]" = contextlib.nullcontext

@@ -7,7 +7,7 @@ from typing import Union
 from .._actors.terms import Terms
 from .options import Options, seconds
 
-_NAMES = ("delay", "priority", "if_exists", "queue", "expires", "fairness_key")
+_NAMES = ("delay", "priority", "if_exists", "queue", "expires", "fairness_key", "attempt_timeout")
 
 
 def add_to(sub: argparse.ArgumentParser) -> None:
@@ -24,6 +24,9 @@ def add_to(sub: argparse.ArgumentParser) -> None:
         "--expires", metavar="S", type=_moment, help="cancel the job unless it has begun by then; written like --delay"
     )
     sub.add_argument("--fairness-key", metavar="KEY", help="the tenant of a task")
+    sub.add_argument(
+        "--attempt-timeout", metavar="S", type=seconds, help="the limit of each run of this job, in place of its task's"
+    )
     sub.add_argument(
         "--context", metavar="NAME=TEXT", type=_entry, action="append", help="an entry of the job's context; repeatable"
     )

@@ -100,6 +100,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         expires: Union[Seconds, datetime, None] = None,
         fairness_key: Optional[ActorId] = None,
         context: Optional[Mapping[str, str]] = None,
+        attempt_timeout: Optional[Seconds] = None,
     ) -> "Self":
         """Returns the task with options for its start: ``reindex.using(id=7, delay=5, if_exists="replace").start(7)``.
 
@@ -116,6 +117,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             fairness_key: Names a tenant. Within a task and a priority, workers go round the keys with ready jobs.
                 Up to 255 bytes.
             context: Strings of up to 4 KiB that the job finds in :func:`current_job`, and that its children inherit.
+            attempt_timeout: Limits each run of this job, in place of the task's own ``attempt_timeout``.
         """
         if idempotency_key is not None and not isinstance(idempotency_key, str):
             raise TypeError(f"idempotency_key={shortened(idempotency_key)}: must be str")
@@ -134,6 +136,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             expires=expires,
             fairness_key=None if fairness_key is None else id_text(fairness_key, "fairness_key"),
             context=context,
+            attempt_timeout=attempt_timeout,
         )
         return changed
 
