@@ -275,9 +275,8 @@ mod tests {
     #[test]
     fn a_missing_peer_is_left_out_and_named_with_its_package() {
         let has_no_zeromq = |library: &Library| Ok(*library != ZEROMQ);
-        let (left, notes) = without_missing(&plan(Some("calls in C,")), has_no_zeromq).unwrap();
-        let one_way = Case { work: "notify", ..cases(&QUARK)[1].callers(1) };
-        assert!(left.into_iter().eq(cases(&QUARK).into_iter().chain([one_way])));
+        let (left, notes) = without_missing(&plan(Some("goals+ZeroMQ")), has_no_zeromq).unwrap();
+        assert!(left.into_iter().eq(cases(&QUARK)));
         assert_eq!(
             notes,
             ["not measured: ZeroMQ in C, which needs Debian's packages libzmq3-dev and pkg-config"]
