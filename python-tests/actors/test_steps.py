@@ -574,6 +574,26 @@ async def test_the_running_steps_of_the_last_silo_can_still_call_it(quark_cluste
     assert (runs, results) == (["slow", "paid"], [None])
 
 
+async def test_the_last_silo_hands_over_to_one_that_joins_while_its_stop_waits_for_a_step(quark_cluster):
+    async def script(self):
+        await quark.step("pay", work, "slow")
+
+    last = quark_cluster.silo("a", actors=[Flow], drain=3600)
+    await last.start()
+    await start(last, script)
+    await until("the step runs", lambda: runs == ["slow"])
+    stopping = asyncio.ensure_future(last.stop())
+    await time_for_a_mistake()
+    async with quark_cluster.silo("b", actors=[Flow]) as successor:
+        try:
+            await until("it owns all", lambda: all(successor.owns("Flow", str(id)) for id in range(50)))
+        finally:
+            gate("slow").set()
+        await stopping
+        await quark_cluster.settle()
+    assert (runs, results) == (["slow"], [None])
+
+
 async def test_a_condition_on_a_copy_is_warned_of(quark_cluster, silo, caplog):
     async def script(self):
         state = self.state

@@ -8,7 +8,7 @@ use quark_core::host::{self, CallKey};
 use quark_core::metrics::{JobTrouble, MetricSet, WorkerLoad};
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, Text, shaped};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::step::{IS_JOB, IS_TASK};
 use crate::engine::actors::directory::{Directory, Mailboxes, Runner as _};
@@ -302,15 +302,25 @@ impl<H: Host> Handler for ActorType<H> {
     }
 
     fn before_leaving(&self, deadline: Instant) -> BoxFuture<'static, ()> {
-        let (dispatcher, context) = (self.0.runner().dispatcher().clone(), self.0.context());
-        // Once the last silo has left its rings, the calls of its running steps find nobody.
-        let is_last = context.caller().is_some_and(|caller| {
-            caller.view().ring_of_actors(context.name()).silos().all(|id| id == caller.id())
-        });
+        let (dispatcher, context) = (self.0.runner().dispatcher().clone(), self.0.context().clone());
         Box::pin(async move {
-            if is_last {
+            let is_last = |caller: &Caller| {
+                caller.view().ring_of_actors(context.name()).silos().all(|id| id == caller.id())
+            };
+            let has_successor = async {
+                while context.caller().is_some_and(is_last) {
+                    sleep(IDLE_INTERVAL).await;
+                }
+            };
+            // Once the last silo has left its rings, the calls of its running steps find nobody.
+            let steps_end = async {
                 let _ = timeout_at(deadline, dispatcher.end_steps()).await;
                 dispatcher.outwait_steps().await;
+            };
+            tokio::select! {
+                biased;
+                () = has_successor => {}
+                () = steps_end => {}
             }
         })
     }
