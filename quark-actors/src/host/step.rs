@@ -274,6 +274,11 @@ impl Step {
         self.0.is_in_branch.store(true, Ordering::Relaxed);
     }
 
+    /// Replaces the [group](StepPlan::group) of the wait that the step is in, for a host that learns of it only then.
+    pub fn set_group(&self, group: Option<u64>) {
+        self.0.journal().set_group(self.0.number, group.filter(|_| self.0.plan.may_be_grouped()));
+    }
+
     /// Says, as soon as the host knows of another branch, that the job's code can see whether it ends before others. The host then gives it
     /// the outcome only when the step [is first](Self::is_first).
     pub fn enter_race(&self) {

@@ -163,9 +163,19 @@ impl StepPlan {
             (false, false) => Thread::None,
         };
         let signal = self.signal_name().map(str::to_owned);
-        // The job must run to free the slot of a child with a limit.
-        let group = self.group.filter(|_| self.kind == StepKind::Child && self.limit.is_none());
-        Wait { until, seen: None, thread, failure: None, signal, group }
+        Wait {
+            until,
+            seen: None,
+            thread,
+            failure: None,
+            signal,
+            group: self.group.filter(|_| self.may_be_grouped()),
+        }
+    }
+
+    /// The job must run to free the slot of a child with a limit.
+    pub(super) fn may_be_grouped(&self) -> bool {
+        self.kind == StepKind::Child && self.limit.is_none()
     }
 
     /// Returns the reason why it can contain no other step.

@@ -422,6 +422,11 @@ impl OpenStep {
         self.0.begins();
     }
 
+    #[pyo3(signature = (group))]
+    fn set_group(&self, group: Option<u64>) {
+        self.0.set_group(group);
+    }
+
     fn interrupt(&self) {
         self.0.interrupt();
     }

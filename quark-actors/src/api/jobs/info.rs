@@ -193,6 +193,8 @@ impl StepInfo {
         let asked = entries.place_of(path).filter(|(_, is_granted)| !is_granted);
         let is_asking = asked.is_some();
         let mark = entries.mark(path);
+        // A job that gathers children stores their outcomes only when the last has ended.
+        let gathered = entries.delivered(path).filter(|end| end.outcome().is_ok() && outcome.is_none());
         let status = match &result {
             Some(Ok(_)) if job.has_sent_undos && outcome.and_then(Entry::undo).is_some() => "undo_sent",
             Some(Ok(_)) if entries.get(path, EntryKind::Undone).is_some() => "undo_sent",
@@ -204,18 +206,25 @@ impl StepInfo {
             Some(Err(_)) => "refused",
             None if slept.is_some() => "done",
             None if job.status().has_ended() => "cancelled",
+            None if gathered.is_some() => "done",
             None if wait.is_some() || child.is_some() || is_asking || due.is_some_and(|due| due > now) => {
                 "waiting"
             }
             None => "running",
         };
+        let gathered = gathered.filter(|_| status == "done");
+        let result = result.or(gathered.filter(|end| end.other() == job.body.encoding).map(Entry::outcome));
         let error = result.as_ref().and_then(|result| Some(result.as_ref().err()?.message().to_owned()));
         let last_failure = attempt.map(|attempt| attempt.failures().last_failure().to_owned());
         Self {
             name: path.to_string(),
             status,
             began: seconds(outcome.map_or(began, |outcome| began.min(ended - outcome.took_ms()))),
-            ended: outcome.map(|_| ended).or(slept).map(seconds),
+            ended: outcome
+                .map(|_| ended)
+                .or(slept)
+                .or(gathered.and_then(Entry::end).map(to_millis))
+                .map(seconds),
             due: due.filter(|_| status == "waiting").map(seconds),
             attempts: attempt.map_or(0, Entry::number),
             error: error.or(last_failure.filter(|last| !last.is_empty())),

@@ -510,7 +510,7 @@ impl Entry {
     }
 
     /// Returns when its child, or its wait, has ended.
-    pub(super) fn end(&self) -> Option<SystemTime> {
+    pub(crate) fn end(&self) -> Option<SystemTime> {
         self.ended.map(from_millis)
     }
 

@@ -439,6 +439,10 @@ impl Journal {
         self.change(|inner| inner.open.set_activity(step, activity));
     }
 
+    pub(crate) fn set_group(&self, step: u64, group: Option<u64>) {
+        self.lock().open.set_group(step, group);
+    }
+
     /// Returns what the entries have for a step. If that is nothing, the step waits, with no moment between for an entry to come.
     pub(crate) fn find_or_wait<T>(
         &self,

@@ -286,6 +286,13 @@ impl OpenSteps {
         }
     }
 
+    /// Does nothing unless the step waits.
+    pub(super) fn set_group(&mut self, number: u64, group: Option<u64>) {
+        if let Some(Step { activity: Activity::Waits(wait), .. }) = self.steps.get_mut(&number) {
+            wait.group = group;
+        }
+    }
+
     pub(super) fn set_host_waits(&mut self, number: u64, host_waits: bool) {
         self.steps.entry(number).and_modify(|step| step.host_waits = host_waits);
         self.update(number);

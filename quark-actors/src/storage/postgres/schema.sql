@@ -2340,8 +2340,8 @@ SELECT j.cluster, j.type, j.id, quark.job_id(j.type, j.id, j.job) AS job, replac
     CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due,
     CASE WHEN s.ended IS NULL AND j.ended IS NULL AND s.asked > coalesce(s.answered, 0) THEN s.limit_id END AS waits_for
 FROM quark.job j, LATERAL (
-    SELECT name, min(sent) AS began, max(sent) FILTER (WHERE kind = 'outcome') AS ended,
-        (array_agg(value) FILTER (WHERE kind = 'outcome'))[1] AS result, max(error) FILTER (WHERE kind = 'outcome') AS error,
+    SELECT name, min(sent) AS began, max(sent) FILTER (WHERE has_end) AS ended,
+        (array_agg(value ORDER BY kind DESC) FILTER (WHERE has_end))[1] AS result, max(error) FILTER (WHERE kind = 'outcome') AS error,
         max(error) FILTER (WHERE kind = 'attempt') AS last_error, max(number) FILTER (WHERE kind = 'attempt') AS attempts,
         max(due) FILTER (WHERE kind = 'attempt') AS next_attempt, max(due) FILTER (WHERE kind = 'wait') AS wait_ends,
         nullif(convert_from((array_agg(value) FILTER (WHERE kind = 'begun'))[1], 'UTF8'), '') AS child,
@@ -2349,7 +2349,9 @@ FROM quark.job j, LATERAL (
         (array_agg(substr(note, 1, 3)) FILTER (WHERE kind = 'mark'))[1] AS mark,
         max(number) FILTER (WHERE kind = 'asked') AS asked, max(number) FILTER (WHERE kind IN ('granted', 'freed')) AS answered,
         convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
-    FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' AND kind NOT IN ('signal', 'requests') GROUP BY name) s
+    -- A job that gathers children stores their outcomes only when the last has ended.
+    FROM quark.entry, LATERAL (SELECT kind = 'outcome' OR kind = 'child' AND number % 2 = 0 AND error IS NULL AND j.ended IS NULL) e (has_end)
+    WHERE journal = j.journal AND position > 0 AND name <> '' AND kind NOT IN ('signal', 'requests') GROUP BY name) s
 WHERE j.number > 0;
 
 -- Returns the statement that creates an index for `state->>'field'` of `quark.states`, or for `state->'field'`. It is not run here,

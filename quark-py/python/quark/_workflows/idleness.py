@@ -5,14 +5,16 @@ import contextlib
 import contextvars
 import time
 import weakref
-from typing import Optional
+from typing import Any, Optional
 
 from .. import _quark
+from .._fence.callbacks import group_of, waiters_of
 from .._fence.waiting_tasks import RunOnLoop, runs_on
 from .._runtime.errors import QuarkError
 from .._runtime.event_loop import bridge
 from .._runtime.requests import encodable
 from .step_levels import Level, level_in
+from .steps import Step
 from .timers import timer_around
 
 #: A look at all tasks of a loop is followed by a pause that is this many times as long.
@@ -61,5 +63,14 @@ def _live_code(run: RunOnLoop) -> Optional[str]:
     for task, level in run.tasks.items() if run.has_timer else ():
         if task in level.waits and not level.steps.needs_clean_up and timer_around(task, level):
             task.cancel()  # Its wait then holds the job.
+    for task, level in run.tasks.items():
+        if (step := level.step_of(task)) is not None:
+            step.set_group(_group_of_step(task))
     line = run.live_code()
     return line and encodable(line)
+
+
+def _group_of_step(task: "asyncio.Task[Any]") -> Optional[int]:
+    """Returns a number for the ``gather`` or ``TaskGroup`` that alone awaits a task which is nothing but a step."""
+    groups = [group_of(waiter) for waiter in waiters_of(task)] if isinstance(task.get_coro(), Step) else []
+    return id(groups[0]) if len(groups) == 1 and groups[0] is not None else None

@@ -209,6 +209,9 @@ class Level:
     def is_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks
 
+    def step_of(self, task: "asyncio.Task[Any]") -> Optional[_quark.OpenStep]:
+        return self._tasks.get(task)
+
     def stays_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks and not is_about_to_be_cancelled(task)
 
