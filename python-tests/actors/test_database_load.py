@@ -405,6 +405,20 @@ def test_a_read_of_a_backlog_that_was_due_at_a_time_costs_no_more_if_tenants_hav
     assert pages[1] <= 2 * pages[0]
 
 
+@pytest.mark.parametrize("options", [{}, {"fairness_key": "news"}], ids=str)
+async def test_the_first_of_many_tasks_for_one_time_does_not_wait_until_all_are_due(server, starts_here, options):
+    count, task = 2_000, TASKS[0].using(delay=3600, **options)
+    ours = "quark.job WHERE cluster = %s"
+    await quark.astart_many([task.prepare() for _ in range(count)])
+    server._connection.execute("UPDATE quark.job SET wakes = sent WHERE cluster = %s", [server.cluster])
+    with gated():
+        async with server.worker(TASKS[:1], drain=0):
+            await until("a task begins", lambda: bool(began))
+            delayed = server.value(f"SELECT count(*) FROM {ours} AND stage = 'delayed'", server.cluster)
+    server._connection.execute(f"DELETE FROM {ours}", [server.cluster])
+    assert delayed > count / 2
+
+
 @pytest.mark.parametrize(
     ("options", "workers"),
     [({"if_exists": "replace"}, 2), ({"if_exists": "skip"}, 1), ({}, 1), ({"delay": 3600}, 1)],

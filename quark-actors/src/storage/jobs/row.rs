@@ -20,7 +20,7 @@ pub struct JobRow {
     pub start: JobStart,
     /// What its runs change.
     pub state: JobState,
-    /// Orders the jobs of an actor. It is given at the start, and again when the job joins the order.
+    /// Orders the jobs of an actor. It is given at the start, and again when the job joins the order, unless its actor has no other.
     pub number: u64,
     /// It is the first of its actor's order.
     pub is_first: bool,

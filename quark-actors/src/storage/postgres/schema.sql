@@ -1421,7 +1421,7 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.write_jobs(cl text, changes quark.job_change[]) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
     c quark.job_change; b quark.job_start; s quark.job_state; e quark.job_entry; j record;
-    n int4 := 0; is_front bool; joins bool; verdicts text[] := '{}'; is_started bool[];
+    n int4 := 0; is_front bool; joins bool; is_renumbered bool; verdicts text[] := '{}'; is_started bool[];
 BEGIN
     FOREACH c IN ARRAY changes LOOP
         n := n + 1;
@@ -1441,14 +1441,17 @@ BEGIN
             c.action := 'update if first';
         END IF;
 
-        SELECT journal, stage, is_first, news, retries INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
+        SELECT journal, number, stage, is_first, news, retries INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
         CONTINUE WHEN NOT FOUND OR c.action = 'update if first' AND NOT j.is_first;
         s := c.states[1]; e := c.entries[1];
         CASE c.action
         WHEN 'update', 'update if first' THEN
             joins := s.stage = 'ordered' AND j.stage <> 'ordered';
             is_front := CASE WHEN joins THEN NOT quark.hold_front(cl, c.type, c.id) ELSE j.is_first AND s.stage = 'ordered' END;
-            UPDATE quark.job SET is_first = is_front, number = CASE WHEN joins THEN nextval('quark.numbers') ELSE number END,
+            -- Workers take the tasks of one time by their numbers. With a new one, a task would wait until all others have joined too.
+            is_renumbered := joins AND (j.stage = 'ended' OR (SELECT number FROM quark.job
+                WHERE cluster = cl AND type = c.type AND id = c.id AND number > 0 AND number <> j.number ORDER BY stage, number LIMIT 1) IS NOT NULL);
+            UPDATE quark.job SET is_first = is_front, number = CASE WHEN is_renumbered THEN nextval('quark.numbers') ELSE number END,
                 version = s.version, stage = s.stage, status = s.status, holder = s.holder, was_claimed = s.was_claimed,
                 is_delayed = s.is_delayed, has_undos = s.has_undos, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
                 retry_at = s.retry_at, watched = s.watched, began = s.began, ended = s.ended, attempts = s.attempts, retries = s.retries,
