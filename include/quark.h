@@ -1164,7 +1164,7 @@ quark_status_t quark_start_options_set_number(quark_start_options_t *options,
                                               int32_t number);
 
 /**
- * Sets the option `delay` or `expires` to a duration. `delay` counts from each start, and `expires` from the end of the delay.
+ * Sets the option `delay`, `expires` or `attempt_timeout` to a duration. `delay` counts from each start, and `expires` from the end of the delay.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`.
  */

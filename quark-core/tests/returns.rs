@@ -30,7 +30,7 @@ impl Handler for Returns {
             return request.refuse(error);
         }
         let count = |left: usize| left.checked_sub(1);
-        if self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, count).is_ok() {
+        if self.left.try_update(Ordering::AcqRel, Ordering::Acquire, count).is_ok() {
             return request.give_back();
         }
         let envelope = request.envelope();

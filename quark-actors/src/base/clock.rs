@@ -380,7 +380,7 @@ mod tests {
         let noted: Arc<Mutex<Vec<u64>>> = Arc::default();
         let notes = noted.clone();
         tokio::spawn(async move {
-            for number in 1.. {
+            for number in 1..u32::MAX {
                 alarm.wait().await;
                 alarm.set(began + (number + 1) * period);
                 let (work, notes) = (alarm.work(), notes.clone());

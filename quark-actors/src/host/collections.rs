@@ -70,13 +70,11 @@ impl Collections {
     }
 
     /// Reads up to `limit` entries of a log, by default from its beginning. A `start` that is trimmed or beyond the end is an error.
-    #[must_use]
     pub fn read(&self, log: &str, start: Option<u64>, limit: usize) -> BoxFuture<'static, Result<Vec<Item>>> {
         self.query(log, Wanted::Entries { start, limit }, items)
     }
 
     /// Reads the last entries of a log, the oldest first.
-    #[must_use]
     pub fn last(&self, log: &str, count: usize) -> BoxFuture<'static, Result<Vec<Item>>> {
         self.query(log, Wanted::Last(count), items)
     }
@@ -97,13 +95,11 @@ impl Collections {
     }
 
     /// Reads a value of a map.
-    #[must_use]
     pub fn get(&self, map: &str, key: MapKey) -> BoxFuture<'static, Result<Option<Item>>> {
         self.query(map, Wanted::Value(key), |found| Ok(items(found)?.pop()))
     }
 
     /// Reads pairs of a map, in the order of their keys.
-    #[must_use]
     pub fn pairs(&self, map: &str, range: MapRange) -> BoxFuture<'static, Result<Vec<(MapKey, Item)>>> {
         let pair = |(key, stored)| Ok((MapKey::from_stored(key)?, Item::from_stored(stored)?.0));
         self.query(map, Wanted::Pairs(range), move |found| found.into_iter().map(pair).collect())

@@ -209,7 +209,6 @@ impl Steps {
     /// The same after a step that has just stored a result which does not fit its type. The job then fails, and sends no undos. Not a
     /// stable interface.
     #[doc(hidden)]
-    #[must_use]
     pub fn fail_for_result(&self, reason: String) -> BoxFuture<'static, Error> {
         self.halt(Halt::Result(reason))
     }

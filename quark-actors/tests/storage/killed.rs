@@ -90,7 +90,7 @@ fn the_writer() {
 }
 
 async fn append(store: &Arc<dyn Store>, actor: usize, name: &str) {
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let id = format!("{name}-{number}");
         loop {
             let stored = store.load(key(actor)).await.unwrap();

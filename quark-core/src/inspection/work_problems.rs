@@ -91,7 +91,7 @@ impl Finding<'_> {
             text = format!("{text} ({})", more.join(" "));
         }
         ClusterProblem {
-            silo: Some(self.silos[0].to_owned()).filter(|_| self.silos.len() == 1),
+            silo: (self.silos.len() == 1).then(|| self.silos[0].to_owned()),
             actor: (*actors > 0).then_some(actor),
             error: Some(error.clone()),
             ..ClusterProblem::new(if activity == "loop" { "blocked" } else { "failing" }, text)

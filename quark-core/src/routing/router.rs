@@ -512,7 +512,7 @@ impl Router {
         let mut calls = calls.peekable();
         while calls.peek().is_some() {
             let (routes, now) = (self.routes.load(), Instant::now());
-            let mut remote = SmallVec::<[_; MAX_SEND_BATCH]>::new();
+            let mut remote = SmallVec::<_, MAX_SEND_BATCH>::new();
             for (key, envelope, timeout) in calls.by_ref().take(MAX_SEND_BATCH) {
                 let completion = Recipient::Shared(SharedCompletion::new(endings.clone(), key)).into();
                 match self.resolve(&routes, now, envelope, timeout, completion) {

@@ -95,9 +95,8 @@ fn encode_ranges(ranges: &HashRanges) -> String {
 /// they begin.
 fn decode_ranges(text: &str) -> Option<HashRanges> {
     let bytes = STANDARD.decode(text).ok()?;
-    let number = |bytes: &[u8]| u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
-    let ranges =
-        bytes.chunks_exact(8).map(|pair| HashRange { first: number(pair), last: number(&pair[4..]) });
+    let pairs = bytes.as_chunks().0.as_chunks().0.iter().map(|pair| pair.map(u32::from_le_bytes));
+    let ranges = pairs.map(|[first, last]| HashRange { first, last });
     Some(ranges.filter(|range| range.first <= range.last).collect())
 }
 

@@ -146,7 +146,7 @@ impl CredentialFiles {
     /// Creates the TLS configurations after checking that the files match each other, this cluster and this silo.
     fn check(self, config: &CredentialsConfig) -> Result<LoadedCredentials> {
         let settings = &config.files;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::tls::provider();
         let roots = Arc::new(self.roots(settings)?);
         let chain =
             ChainVerifier { roots: roots.clone(), algorithms: provider.signature_verification_algorithms };

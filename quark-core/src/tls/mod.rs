@@ -20,11 +20,23 @@ mod tcp;
 mod version_tests;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
 
 pub(crate) use self::handshake_error::{HandshakeError, is_alert, tls_error};
 pub use self::identity::Identity;
 pub(crate) use self::loaded_certificates::{Credentials, CredentialsConfig, SERVER_NAME};
 pub(crate) use tokio_rustls::TlsStream;
+
+/// Returns the cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "rustls prefers aws-lc for its post-quantum key exchange; Cargo.toml says why Quark has ring"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// The certificate files of a silo or client, in PEM. They are checked for changes when a link is made, at most once a
 /// second: replaced files take effect without a restart, and existing links stay.

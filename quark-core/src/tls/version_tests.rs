@@ -43,7 +43,7 @@ async fn silos_speak_only_tls_1_3() {
     let silo = Credentials::load(config).unwrap().loaded();
     let (dials, accepts) = (&silo.client, silo.server.as_ref().unwrap());
 
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::tls::provider();
     let mut roots = RootCertStore::empty();
     roots.add(authority.der().clone()).unwrap();
     let algorithms = provider.signature_verification_algorithms;

@@ -52,7 +52,7 @@ const SHORTEST_CONFIRMATION: Duration = Duration::from_millis(500);
 pub(crate) const MAX_SEND_BATCH: usize = 64;
 
 /// The costs of one batch.
-pub(crate) type Costs = SmallVec<[Cost; MAX_SEND_BATCH]>;
+pub(crate) type Costs = SmallVec<Cost, MAX_SEND_BATCH>;
 
 /// Reserved capacity for one request: in the outbox and, for a call, in the pending table.
 pub(crate) struct Reservation<'a> {
@@ -479,7 +479,7 @@ impl Engine {
 
     /// Sends calls in order, using the capacity reserved by [`try_reserve_all`](Self::try_reserve_all).
     pub(crate) fn send_all(&self, peer: &Arc<Peer>, calls: impl Iterator<Item = Dispatch>, costs: Costs) {
-        let mut tickets = SmallVec::<[Ticket; MAX_SEND_BATCH]>::new();
+        let mut tickets = SmallVec::<Ticket, MAX_SEND_BATCH>::new();
         let mut refused = Vec::new();
         let mut outbox = peer.outbox.lock();
         self.calls.with_table(|table| {

@@ -156,11 +156,11 @@ async fn conversation(mut script: Script<'_>) {
     let mut outgoing = if is_dialled {
         let link = engine.new_link(id.parse().unwrap(), None);
         link.attach(&engine.get_or_create_peer(link.peer()).outbox);
-        let _ = sender.send(Ok(Inbound::Hello(Some(hello(id)).filter(|_| how & 0x40 != 0))));
+        let _ = sender.send(Ok(Inbound::Hello((how & 0x40 != 0).then(|| hello(id)))));
         engine.spawn(super::receiving::read_link(engine.clone(), link.clone(), incoming));
         Outgoing::new(link)
     } else {
-        let hello = Some(hello(id)).filter(|_| how & 0x40 != 0);
+        let hello = (how & 0x40 != 0).then(|| hello(id));
         engine.accept(hello, &Proof::Plaintext).unwrap().run(incoming)
     };
 

@@ -17,7 +17,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Status, Streaming};
 
 use crate::grpc_channel::{Channel, grpc_over};
-use crate::tls::support::{Certificates, Host, LIMIT, but, silo_identity};
+use crate::tls::support::{Certificates, Host, LIMIT, but, provider, silo_identity};
 
 const PATH: &str = "/quark.QuarkTransport/ActorStream";
 const DAY: time::Duration = time::Duration::days(1);
@@ -57,8 +57,7 @@ impl ServerCertVerifier for Credulous {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let provider = rustls::crypto::ring::default_provider();
-        provider.signature_verification_algorithms.supported_schemes()
+        provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -102,8 +101,7 @@ struct Peer {
 
 impl Peer {
     async fn connect(to: &Host, certificates: &Certificates, identity: Option<&Identity>) -> Self {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = rustls::ClientConfig::builder_with_provider(provider)
+        let builder = rustls::ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
             .dangerous()

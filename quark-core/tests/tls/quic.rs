@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use time::Duration;
 
 use crate::tls::impostor::Credulous;
-use crate::tls::support::{Certificates, Host, LIMIT, but, not_made, plain, silo_identity, with};
+use crate::tls::support::{Certificates, Host, LIMIT, but, not_made, plain, provider, silo_identity, with};
 
 const DAY: Duration = Duration::days(1);
 
@@ -209,8 +209,7 @@ async fn dial(
     identity: Option<&Identity>,
     alpn: &[u8],
 ) -> quinn::Connection {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = rustls::ClientConfig::builder_with_provider(provider)
+    let builder = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()

@@ -225,3 +225,8 @@ pub(crate) async fn until_connected(from: &Host, to: &Host) {
     };
     tokio::time::timeout(LIMIT, attempts).await.in_time("a connection is made");
 }
+
+#[expect(deprecated, reason = "it is the one that Quark has")]
+pub(crate) fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
+}

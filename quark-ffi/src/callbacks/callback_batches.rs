@@ -183,7 +183,7 @@ impl CallbackTask {
                     run_callback(token, || handling.run(|| unsafe { function(callback.data.0, request) }));
                 }
                 RequestFn::Batch(function) => {
-                    let mut requests = SmallVec::<[_; MAX_BATCH]>::new();
+                    let mut requests = SmallVec::<_, MAX_BATCH>::new();
                     requests.extend(start_request(request, &token, now).map(Box::into_raw));
                     // The first token is held until the callback returns, so the others may be dropped here.
                     for task in tasks {
@@ -211,7 +211,7 @@ impl CallbackTask {
                     let (reply, error) = reply_and_error(result);
                     quark_ending_t { user_data: data.0, reply, error }
                 };
-                let mut endings = SmallVec::<[_; MAX_BATCH]>::new();
+                let mut endings = SmallVec::<_, MAX_BATCH>::new();
                 endings.push(ending(data, result));
                 for task in tasks {
                     let Self::Ending { target: EndingTarget::Batch(_, data), result, .. } = task else {

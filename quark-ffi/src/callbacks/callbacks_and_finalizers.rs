@@ -285,7 +285,7 @@ impl CallbackHost {
     /// Returns a token even if the host is closed; `None` if its finalizers are queued or have run.
     pub(crate) fn token_before_finalizers(self: &Arc<Self>) -> Option<CallbackToken> {
         let one_more = |tokens| (tokens != CLOSED).then_some(tokens + 1);
-        let added = self.tokens.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more);
+        let added = self.tokens.try_update(Ordering::AcqRel, Ordering::Acquire, one_more);
         added.is_ok().then(|| CallbackToken(self.clone()))
     }
 

@@ -6,8 +6,8 @@ use std::process::Command;
 use crate::conda;
 use crate::process::{self, Result, target};
 
-/// A version for which conda-forge has the standard libraries of all targets.
-const VERSION: &str = "1.94.0";
+/// The version that Quark requires.
+const VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
 
 pub(super) struct Toolchain {
     /// The folder of the libraries of the machine's own compiler, if that is used.

@@ -43,7 +43,7 @@ pub(crate) struct Context<'a, O, T> {
     pub(crate) actions: Actions<O, T>,
 }
 
-pub(crate) type Actions<O, T> = SmallVec<[Action<O, T>; 2]>;
+pub(crate) type Actions<O, T> = SmallVec<Action<O, T>, 2>;
 
 /// An entry of a mailbox.
 pub(crate) enum Entry<T> {

@@ -222,7 +222,7 @@ impl JobProgress {
     /// Returns it without the alarm. A job that was kept for that gets its time from now on.
     pub(super) fn dismissed(&self, now: SystemTime) -> Self {
         let keep = self.keep_ms.map_or_else(|| OperationOptions::default().keep_jobs, Duration::from_millis);
-        let until = Some(to_millis((now + keep).min(*NEVER))).filter(|_| self.wakes.is_none());
+        let until = self.wakes.is_none().then(|| to_millis((now + keep).min(*NEVER)));
         Self {
             is_problem: false,
             wakes: self.wakes.or(until),

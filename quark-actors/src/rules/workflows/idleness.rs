@@ -38,7 +38,7 @@ impl Idleness {
 
     pub(crate) fn set_witness(&self, witness: Witness) {
         let mut inner = self.lock();
-        inner.witness = Some(witness).filter(|_| !inner.is_released);
+        inner.witness = (!inner.is_released).then_some(witness);
     }
 
     /// Records that this thread is a branch for as long as it lives.

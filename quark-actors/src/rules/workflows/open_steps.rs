@@ -288,7 +288,7 @@ impl OpenSteps {
 
     /// Does nothing unless the step waits.
     pub(super) fn set_group(&mut self, number: u64, group: Option<u64>) {
-        if let Some(Step { activity: Activity::Waits(wait), .. }) = self.steps.get_mut(&number) {
+        if let Some(Activity::Waits(wait)) = self.steps.get_mut(&number).map(|step| &mut step.activity) {
             wait.group = group;
         }
     }

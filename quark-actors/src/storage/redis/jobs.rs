@@ -157,8 +157,7 @@ impl<'a> Jobs<'a> {
 
     /// Returns the number of the due tasks of each partition and lane, and since when the oldest is ready.
     async fn count_lanes(&self, now: SystemTime) -> Result<Vec<(Lane, u64, Option<SystemTime>)>> {
-        let parse = |values: &[&Bytes]| {
-            let [lane, count, since] = values else { return None };
+        let parse = |[lane, count, since]: &[&Bytes; 3]| {
             let lane = Lane::parse(std::str::from_utf8(lane).ok()?)?;
             Some((lane, mail_format::parse(count)?, mail_format::parse(since).map(from_millis)))
         };
@@ -181,7 +180,7 @@ impl<'a> Jobs<'a> {
         };
         let parse_all = |partition, list: &RedisValue| {
             let values = self.connection.answers().strings(list)?;
-            let counts: Option<Vec<_>> = values.chunks_exact(3).map(parse).collect();
+            let counts: Option<Vec<_>> = values.as_chunks().0.iter().map(parse).collect();
             counts.ok_or_else(|| self.unreadable(partition))
         };
         Ok(self

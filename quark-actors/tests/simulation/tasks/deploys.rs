@@ -44,7 +44,7 @@ impl Edit {
                 None
             }
             Self::Insert => Some(Line { name: "inserted".to_owned(), effect: usize::MAX }),
-            Self::Move | Self::Remove => Some(code[stage].remove(branch)).filter(|_| self == Self::Move),
+            Self::Move | Self::Remove => (self == Self::Move).then_some(code[stage].remove(branch)),
         };
         let to = fastrand::usize(..code.len());
         match line {

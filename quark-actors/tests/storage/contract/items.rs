@@ -104,8 +104,7 @@ impl CheckItems<'_> {
 
     async fn items_are_read_in_the_order_of_their_keys(&self) -> Checked {
         let (actor, generation) = (self.commits.check.key("-item", &"ü".repeat(512)), new_generation());
-        let longest: Vec<_> = [b'b']
-            .into_iter()
+        let longest: Vec<_> = std::iter::once(b'b')
             .chain(std::iter::repeat_with(|| fastrand::u8(..)))
             .take(MAX_ITEM_KEY)
             .collect();

@@ -42,7 +42,7 @@ fn connector(ca: Option<&Path>, certificate: Option<&(PathBuf, PathBuf)>) -> Res
         // Skips certificates that cannot be read.
         None => drop(authorities.add_parsable_certificates(system_authorities::load())),
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::tls::provider();
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| error.to_string())?.with_root_certificates(authorities);
     let config = match certificate {

@@ -105,7 +105,7 @@ fn pairs(ranges: &HashRanges) -> Vec<u32> {
 }
 
 fn from_pairs(pairs: &[u32]) -> HashRanges {
-    pairs.chunks_exact(2).map(|pair| HashRange { first: pair[0], last: pair[1] }).collect()
+    pairs.as_chunks().0.iter().map(|&[first, last]| HashRange { first, last }).collect()
 }
 
 pub(super) fn encode_ranges(ranges: &HashRanges) -> Bytes {

@@ -105,7 +105,7 @@ impl Journal {
     pub(crate) fn sort_step(&self, path: &StepPath, said: Option<bool>, holds_thread: bool) {
         let (thread, has_threads) = (thread::current().id(), self.idleness.has_threads());
         let mut inner = self.lock();
-        let is_told = || inner.clean_up.is_told(Some(thread).filter(|_| holds_thread && has_threads));
+        let is_told = || inner.clean_up.is_told((holds_thread && has_threads).then_some(thread));
         if inner.needs_clean_up() && said.unwrap_or_else(is_told) {
             inner.clean_up.add(path.clone());
             inner.clean_up.tell(thread);

@@ -79,7 +79,7 @@ impl PostgresTls {
             Some(trusted) => Some(Authorities::new(trusted, revocation_lists(options)?)),
             None => None,
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::tls::provider();
         let own = options.own.as_ref().map(|(chain, key)| OwnCertificate::read(chain, key, &provider));
         let own = own.transpose()?.map(Arc::new);
         let checked_host = options.checks_name.then_some(host);

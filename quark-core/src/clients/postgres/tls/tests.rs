@@ -123,7 +123,7 @@ impl Client {
 
     /// Returns the name that the server was told.
     async fn handshake(&self, chain: &[&Party]) -> Result<Option<String>, String> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::tls::provider();
         let key = PrivateKeyDer::Pkcs8(chain[0].key.serialize_der().into());
         let key = provider.key_provider.load_private_key(key).unwrap();
         let certified = CertifiedKey::new(chain.iter().map(|party| party.der.clone().into()).collect(), key);

@@ -108,7 +108,7 @@ impl<V: StoreBackend> Agent<V> {
                 .await?
                 .iter()
                 .any(|(_, presence)| *presence == RowPresence::Unavailable);
-        self.synced_version = Some(version).filter(|_| complete);
+        self.synced_version = complete.then_some(version);
         Ok(())
     }
 
