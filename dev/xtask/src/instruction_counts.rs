@@ -23,8 +23,9 @@ const fn path(name: &'static str, times: usize, tolerance: f64) -> HotPath {
 
 /// Over ten runs on a busy machine, the counts varied by 0.002 % on single-threaded paths and by 0.45 % on
 /// the one with several threads. The tolerances are wider because inlining depends on how the compiler
-/// splits the crate into codegen units: the same code in another folder differed by up to 5 %.
-const HOT_PATHS: [HotPath; 11] = [
+/// splits the crate into codegen units: the same code in another folder differed by up to 5 %. Tasks run on
+/// PostgreSQL, whose pace decides the sizes of their batches.
+const HOT_PATHS: [HotPath; 15] = [
     path("ring-lookup", 2000, 8.0),
     path("envelope-encode", 2000, 8.0),
     path("envelope-decode", 2000, 8.0),
@@ -36,7 +37,14 @@ const HOT_PATHS: [HotPath; 11] = [
     path("actor-stored-turn", 2000, 8.0),
     path("actor-activation", 2000, 8.0),
     path(C_BATCHES, 12_800, 8.0),
+    path("task", 4000, 15.0),
+    path("task-round-trips", 1000, 15.0),
+    path("workflow", 1000, 15.0),
+    path("workflow-round-trips", 300, 15.0),
 ];
+
+/// Ends the names of the paths that count the statements of a worker with one slot, in which no task shares them with another.
+const ROUND_TRIPS: &str = "-round-trips";
 
 /// The hot path that is run by a C program.
 const C_BATCHES: &str = "c-batches";
@@ -71,7 +79,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
 fn build() -> Result<()> {
     step("hot paths", || {
         let build = ["build", "--locked", "--release", "-p", "quark-ffi", "-p", "quark-bench"];
-        process::run(cargo(&build).args(["--bin", "instructions", "--lib"]))?;
+        process::run(cargo(&build).args(["--bin", "instructions", "--bin", "task_instructions", "--lib"]))?;
         process::compile_c("dev/bench/c/instructions.c", &binaries().join("instructions-c"), &binaries())
     })
 }
@@ -80,19 +88,28 @@ fn binaries() -> PathBuf {
     target().join("release")
 }
 
-/// Returns the instructions per repetition.
+/// Returns the instructions or round trips per repetition.
 fn count(path: &HotPath) -> Result<f64> {
+    let (times, tasks) = (path.times.to_string(), binaries().join("task_instructions"));
+    if let Some(name) = path.name.strip_suffix(ROUND_TRIPS) {
+        let printed = process::run_quietly(Command::new(tasks).args([name, &times, "1"]))?.stdout;
+        let number = String::from_utf8_lossy(&printed).trim().parse();
+        return number.map_err(|_| Failure::new(format!("{} printed no number", path.name)));
+    }
     let output = target().join("callgrind.out");
     let mut valgrind = process::command("valgrind");
     valgrind.arg("--tool=callgrind").arg(format!("--callgrind-out-file={}", output.display()));
     if path.name == C_BATCHES {
-        valgrind.arg("--instr-atstart=no").arg(binaries().join("instructions-c"));
+        valgrind.arg("--instr-atstart=no").arg(binaries().join("instructions-c")).arg(&times);
     } else {
         // In callgrind, the function's name is followed by a hash or by its type parameters.
-        valgrind.args(["--collect-atstart=no", "--toggle-collect=instructions::counted*"]);
-        valgrind.arg(binaries().join("instructions")).arg(path.name);
+        valgrind.args(["--collect-atstart=no", "--toggle-collect=*instructions::counted*"]);
+        match path.name {
+            "task" | "workflow" => valgrind.arg(tasks).args([path.name, &times, "8"]),
+            _ => valgrind.arg(binaries().join("instructions")).args([path.name, &times]),
+        };
     }
-    process::run_quietly(valgrind.arg(path.times.to_string()))?;
+    process::run_quietly(&mut valgrind)?;
     let text = fs::read_to_string(&output).map_err(|e| Failure::new(format!("{}: {e}", output.display())))?;
     let total = text.lines().find_map(|line| line.strip_prefix("totals: ")?.trim().parse::<f64>().ok());
     match total {
