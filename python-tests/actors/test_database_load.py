@@ -419,6 +419,21 @@ async def test_the_first_of_many_tasks_for_one_time_does_not_wait_until_all_are_
     assert delayed > count / 2
 
 
+async def test_a_job_reads_no_more_rows_if_its_id_has_more_delayed_ones(server, starts_here):
+    rows = []
+    async with server.worker(TASKS[:1]):
+        for backlog in (100, 1_000):
+            task = TASKS[0].using(id=backlog)
+            await quark.astart_many([task.using(delay=86_400 + number).prepare() for number in range(backlog)])
+            await (await task.astart()).result(LIMIT)
+            server.reset()
+            for _ in range(10):
+                await (await task.astart()).result(LIMIT)
+            rows.append(server.count("rows", "(jobs|delays)_of_actor"))
+    server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
+    assert 0 < rows[1] < 3 * rows[0]
+
+
 @pytest.mark.parametrize(
     ("options", "workers"),
     [({"if_exists": "replace"}, 2), ({"if_exists": "skip"}, 1), ({}, 1), ({"delay": 3600}, 1)],
@@ -435,7 +450,7 @@ async def test_a_batch_for_one_id_is_not_read_again_for_each_commit(server, opti
             server.reset()
             await quark.astart_many([task.prepare() for _ in range(count)])
             await server.until("all are admitted", lambda: not server.value(arrivals, server.cluster))
-            rows = server.count("rows", "jobs_of_actor")
+            rows = server.count("rows", "(jobs|delays)_of_actor")
     server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
     print(f"{rows / count:.1f} rows are read for each start")
     # The claim of the first job admits arrivals too. Whoever loses reads again after half of the rest, so about

@@ -243,6 +243,24 @@ async fn ranks_become_lanes_and_a_damaged_one_is_named() {
 }
 
 #[tokio::test]
+async fn the_update_indexes_the_delayed_jobs_in_redis() {
+    let new = Server::start(&[]).await;
+    let delayed = |time| JobChange::Start(NewJob { delayed_until: Some(at(time)), ..new_job(1_000) });
+    let starts = [delayed(9_000), delayed(0), JobChange::Start(new_job(1_000))];
+    let commits = starts.map(|start| changes(&job_of(&ann()), [start]));
+    assert!(commit(&*store(&new.url()), commits.into()).await.iter().all(Result::is_ok));
+    let written = commands(&new).await;
+    let server = Server::start(&[]).await;
+    load_commands(&server, &written.replace(":job-rows", ":jobs")).await;
+    let index = format!("quark:{{{:03x}}}:job-index", ann().partition());
+    load_commands(&server, &format!(r#""ZREMRANGEBYLEX" "{index}" "[d:" "(d;""#)).await;
+    load_commands(&server, r#"SET "quark:store" "2 id""#).await;
+    assert_eq!([&written, &commands(&server).await].map(|all| all.matches("\"d:Cart:ann:").count()), [2, 0]);
+    store(&server.url()).commits().unwrap().jobs().unwrap().fence().await.unwrap();
+    assert_eq!(commands(&server).await, written);
+}
+
+#[tokio::test]
 async fn the_update_of_a_redis_cluster_empties_its_outboxes() {
     let (nodes, bob) = (Nodes::start().await, ActorKey::new("Cart", "bob"));
     let node = async |key: &str| raw(&nodes.0[nodes.node_of(key).await].url()).await;

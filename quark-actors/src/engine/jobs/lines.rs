@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep};
 
 use super::reads;
 use crate::engine::wakeup::{Receivers, Wake, Wakeup};
-use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
-use crate::rules::jobs::{Change, Command, JobId, Line, Phase, Skipped, StoredJob};
+use crate::persist::{JobPages, StoreLink};
+use crate::rules::jobs::{Change, Command, JobId, Line, Skipped, StoredJob};
 use crate::rules::runs::QueuedMessage;
 use crate::storage::ActorKey;
-use crate::storage::jobs::{JobQuery, Stage};
+use crate::storage::jobs::{JobQuery, JobRow, Stage};
 use crate::storage::queues::Queue;
 use crate::values::start_options::IfExists;
 
@@ -23,6 +23,8 @@ use crate::values::start_options::IfExists;
 const MAX_OWN_MESSAGES: usize = 1_000;
 /// The number of delayed jobs from which a start that meets no other job leaves the arrivals of its line to a worker.
 const MANY_DELAYED: usize = 16;
+/// The size of the first page of delayed jobs, and of the largest.
+const DELAYS_AT_ONCE: (usize, usize) = (8, 1_000);
 /// The longest pause before a long line is read again, while somebody else takes it in.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
@@ -139,18 +141,23 @@ async fn admit(
     ending: Option<&JobId>,
     wake: Wake<'_>,
 ) -> Result<Option<SystemTime>> {
-    loop {
-        let mut rows = reads::rows_of(link, actor, Stage::Delayed).await?;
-        if rows.iter().any(|row| Phase::of(row) == Phase::Arrived) {
-            reads::add_rows_of(link, actor, Stage::Ordered, &mut rows).await?;
-        }
-        let now = link.now().await?.shown;
+    // Only an arrival that may meet another job needs the whole line.
+    let mut is_whole = false;
+    'read: loop {
+        let (rows, now) = match is_whole {
+            true => (reads::open_rows(link, actor).await?, link.now().await?.shown),
+            false => due_part(link, actor).await?,
+        };
         let mut line = Line::new(rows, now).without(ending);
         loop {
             let (first, began) = (line.next_to_take_in().cloned(), Instant::now());
             while let Some(id) = line.next_arrival()
                 && let Some(arrival) = reads::load(link, &id).await?
             {
+                if !is_whole && arrival.body().if_exists() != IfExists::Queue {
+                    is_whole = true;
+                    continue 'read;
+                }
                 read_predecessor(link, &mut line, &arrival).await?;
                 drop(line.apply(&arrival, &Command::Admit(keep_jobs)));
             }
@@ -168,6 +175,20 @@ async fn admit(
                 _ => {}
             }
             break;
+        }
+    }
+}
+
+/// Returns the arrivals of a line, and its delayed jobs up to one that is not due, with the time by which it has judged that.
+async fn due_part(link: &StoreLink, actor: &ActorKey) -> Result<(Vec<JobRow>, SystemTime)> {
+    let (mut pages, mut rows) = (JobPages::of(link, JobQuery::Delays(actor.clone())), Vec::new());
+    loop {
+        let page = pages.next((3 * rows.len()).clamp(DELAYS_AT_ONCE.0, DELAYS_AT_ONCE.1)).await?;
+        let now = link.now().await?.shown;
+        let is_enough = page.as_ref().is_none_or(|page| page.iter().any(|row| Line::joins_after(row, now)));
+        rows.extend(page.into_iter().flatten());
+        if is_enough {
+            return Ok((rows, now));
         }
     }
 }

@@ -49,27 +49,16 @@ pub(crate) async fn open_rows(link: &StoreLink, actor: &ActorKey) -> Result<Vec<
 
 /// Returns its jobs at these stages. One that passes from one to the next meanwhile is there once.
 pub(crate) async fn rows_at(link: &StoreLink, actor: &ActorKey, stages: &[Stage]) -> Result<Vec<JobRow>> {
-    let mut all = Vec::new();
+    let mut all = Vec::<JobRow>::new();
     for stage in stages {
-        add_rows_of(link, actor, *stage, &mut all).await?;
+        let later = rows_of(link, actor, *stage).await?;
+        if !all.is_empty() {
+            let passed: HashSet<_> = later.iter().map(|row| row.id.message()).collect();
+            all.retain(|row| !passed.contains(&row.id.message()));
+        }
+        all.extend(later);
     }
     Ok(all)
-}
-
-/// Adds the jobs at a stage to those that were read at earlier ones. A job that has passed on meanwhile is there once.
-pub(crate) async fn add_rows_of(
-    link: &StoreLink,
-    actor: &ActorKey,
-    stage: Stage,
-    all: &mut Vec<JobRow>,
-) -> Result<()> {
-    let later = rows_of(link, actor, stage).await?;
-    if !all.is_empty() {
-        let passed: HashSet<_> = later.iter().map(|row| row.id.message()).collect();
-        all.retain(|row| !passed.contains(&row.id.message()));
-    }
-    all.extend(later);
-    Ok(())
 }
 
 /// Returns the change that has a job look again which waits for another state of this actor.

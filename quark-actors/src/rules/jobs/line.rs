@@ -103,6 +103,12 @@ impl Line {
         Self { jobs, last_number, now, rows, changed, bytes: 0, joined: None, predecessors }
     }
 
+    /// Returns true for a delayed job that is to join the order after this time. No job that is due later can be [next](Self::next_due).
+    pub(crate) fn joins_after(row: &JobRow, now: SystemTime) -> bool {
+        let may_join = |job: StoredJob| !job.is_incomplete() && !job.is_held_before_its_code();
+        row.due() > Some(now) && row.verdict.is_none() && may_join(StoredJob::listed(row.clone()))
+    }
+
     /// Leaves out a job that is about to end.
     pub(crate) fn without(mut self, ending: Option<&JobId>) -> Self {
         ending.inspect(|id| self.jobs.remove(id));

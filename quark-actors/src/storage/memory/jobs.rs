@@ -19,6 +19,8 @@ use crate::storage::{ActorKey, to_millis};
 pub(super) struct Jobs {
     jobs: HashMap<JobId, Job>,
     by_number: BTreeMap<(ActorKey, Stage, u64), JobId>,
+    /// The delayed jobs, by actor, time and number.
+    by_delay: BTreeMap<(ActorKey, SystemTime, u64), JobId>,
     /// By partition, time and number.
     by_due: BTreeMap<(u16, SystemTime, u64), (JobId, Stage)>,
     /// The tasks that wait for a worker, and are not routed: by name, priority, due time and number.
@@ -47,6 +49,11 @@ fn expiry_key(Job { whole: WholeJob { row, .. }, expires, .. }: &Job) -> Option<
 
 fn number_key(row: &JobRow) -> (ActorKey, Stage, u64) {
     (row.id.actor().clone(), row.state.stage(), row.number)
+}
+
+fn delay_key(row: &JobRow) -> Option<(ActorKey, SystemTime, u64)> {
+    let due = row.due().filter(|_| row.state.stage() == Stage::Delayed)?;
+    Some((row.id.actor().clone(), due, row.number))
 }
 
 fn due_key(row: &JobRow) -> Option<(u16, SystemTime, u64)> {
@@ -86,6 +93,13 @@ impl Jobs {
             JobQuery::OfActor(actor, stage) => {
                 let first = after.map_or(0, |after| after.number + 1);
                 self.of_actor(actor, *stage, first).take(most).cloned().collect()
+            }
+            JobQuery::Delays(actor) => {
+                let due = after.and_then(|after| after.due).unwrap_or(SystemTime::UNIX_EPOCH);
+                let later =
+                    self.by_delay.range((actor.clone(), due, after.map_or(0, |after| after.number + 1))..);
+                let own = later.take_while(|((of, ..), _)| of == actor);
+                own.take(most).map(|(_, id)| self.jobs[id].whole.row.clone()).collect()
             }
             JobQuery::OfActors { actor_type, id_prefix } => {
                 let first = match after {
@@ -222,6 +236,7 @@ impl Jobs {
     fn put(&mut self, job: Job) {
         let row = &job.whole.row;
         self.by_number.insert(number_key(row), row.id.clone());
+        self.by_delay.extend(delay_key(row).map(|key| (key, row.id.clone())));
         self.by_due.extend(due_key(row).map(|key| (key, (row.id.clone(), row.state.stage()))));
         self.ready.extend(ready_key(row).map(|key| (key, row.id.clone())));
         self.routed.extend(routed_keys(row).into_iter().map(|key| (key, row.id.clone())));
@@ -235,6 +250,9 @@ impl Jobs {
     fn take(&mut self, id: &JobId) -> Option<Job> {
         let job = self.jobs.remove(id)?;
         self.by_number.remove(&number_key(&job.whole.row));
+        if let Some(key) = delay_key(&job.whole.row) {
+            self.by_delay.remove(&key);
+        }
         if let Some(key) = due_key(&job.whole.row) {
             self.by_due.remove(&key);
         }

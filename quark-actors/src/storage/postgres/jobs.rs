@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quark_core::postgres::{FromSql, PostgresError, Row};
 use quark_core::{BoxFuture, Result, Text};
 
-use super::lookups::{EntryLookup, JobLookup, StageLookup};
+use super::lookups::{DelayLookup, EntryLookup, JobLookup, StageLookup};
 use super::rows::select;
 use super::{Inner, PostgresStore, migration, rows, signed};
 use crate::storage::jobs::{
@@ -175,10 +175,12 @@ impl JobStore for PostgresStore {
 
 async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i64) -> Result<Vec<Row>> {
     let number = after.map_or(0, |after| after.number.cast_signed());
+    let due = after.and_then(|after| after.due).map_or(-1, to_millis);
     match query {
         JobQuery::OfActor(actor, stage) => {
             store.stages.read(actor, StageLookup { stage, after: number, most }).await
         }
+        JobQuery::Delays(actor) => store.delays.read(actor, DelayLookup { due, number, most }).await,
         JobQuery::OfActors { actor_type, id_prefix } => {
             let (of, id, stage) = after.map_or((&*actor_type, &*id_prefix, ""), |after| {
                 (&after.id.actor().actor_type, &after.id.actor().actor_id, after.stage.as_str())
@@ -189,7 +191,6 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
         JobQuery::Due { partitions, until, .. } => {
             let first = after.map_or(-1, |after| i32::from(after.id.actor().partition()));
             let parts: Vec<_> = partitions.into_iter().map(i32::from).filter(|part| *part >= first).collect();
-            let due = after.and_then(|after| after.due).map_or(-1, to_millis);
             store.read(DUE, &[&parts, &to_millis(until), &first, &due, &number, &most]).await
         }
         JobQuery::Ready(query) => {

@@ -184,6 +184,29 @@ impl Lookup for StageLookup {
     }
 }
 
+/// Asks for the delayed jobs after the one with this time and number.
+pub(super) struct DelayLookup {
+    pub(super) due: i64,
+    pub(super) number: i64,
+    pub(super) most: i64,
+}
+
+impl Lookup for DelayLookup {
+    const SQL: &str = select!(
+        "unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_due, its_number, most, nth),
+        quark.delays_of_actor($1, a_type, a_id, its_due, its_number, most)",
+        ", nth::int4"
+    );
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![
+            column(batch, |(_, lookup)| lookup.due),
+            column(batch, |(_, lookup)| lookup.number),
+            column(batch, |(_, lookup)| lookup.most),
+        ]
+    }
+}
+
 pub(super) struct EntryLookup {
     pub(super) job: [u8; 16],
     pub(super) after: u64,

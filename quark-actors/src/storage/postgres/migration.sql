@@ -116,6 +116,8 @@ IF found_format < 13 THEN
         WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 END IF;
 
+CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
+
 INSERT INTO quark.format SELECT 'update of ' || cluster, found_format, '' FROM (
     SELECT cluster FROM quark.job UNION SELECT cluster FROM quark.queue UNION SELECT cluster FROM quark.answer) clusters
 ON CONFLICT DO NOTHING;

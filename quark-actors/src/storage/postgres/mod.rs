@@ -24,8 +24,8 @@ use quark_core::{BoxFuture, Delivered, PostgresUrl, Result, Text};
 use self::commits::Commits;
 use self::links::{Links, WRITERS};
 use self::lookups::{
-    ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
-    NamesLookup, QueueLookup, ReminderLookup, StageLookup,
+    ActivationLookup, ActorLookup, DelayLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup,
+    Lookups, NamesLookup, QueueLookup, ReminderLookup, StageLookup,
 };
 pub use self::new_starts::postgres_starts;
 use self::ready_tasks::ReadyTasks;
@@ -88,6 +88,7 @@ struct Inner {
     queues: Arc<Lookups<QueueLookup>>,
     jobs: Arc<Lookups<JobLookup>>,
     stages: Arc<Lookups<StageLookup>>,
+    delays: Arc<Lookups<DelayLookup>>,
     entries: Arc<Lookups<EntryLookup>>,
     ready_tasks: ReadyTasks,
     hints: Hints,
@@ -113,6 +114,7 @@ impl PostgresStore {
             queues: Lookups::new(links.clone(), cluster),
             jobs: Lookups::new(links.clone(), cluster),
             stages: Lookups::new(links.clone(), cluster),
+            delays: Lookups::new(links.clone(), cluster),
             entries: Lookups::new(links.clone(), cluster),
             ready_tasks: ReadyTasks::default(),
             hints: Hints::new(PostgresHints::new(links.reads().clone(), STORE_PART.name, cluster)),

@@ -102,9 +102,10 @@ CREATE TABLE quark.job (
     queue text COLLATE "C", fairness_key text COLLATE "C", expires int8,
     PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
--- The first two conditions always hold. Only the statements that an index is for have them, so no other can take it.
+-- `number > 0`, `status <> ''` and `due >= 0` exclude nothing. Only the statements that an index is for have them, so no other can take it.
 CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
 CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
+CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
 CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
 CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
@@ -405,6 +406,15 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 AS $$ BEGIN
     RETURN QUERY SELECT * FROM quark.job
     WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage AND number > 0 AND number > after ORDER BY number LIMIT most;
+END $$;
+
+-- Returns the delayed jobs of an actor that are due after the one that is named.
+CREATE OR REPLACE FUNCTION quark.delays_of_actor(cl text, a_type text, a_id text, its_due int8, its_number int8, most int8)
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'delayed' AND due >= 0
+        AND (due, number) > (its_due, its_number) ORDER BY due, number LIMIT most;
 END $$;
 
 -- Returns the jobs after the one that is named: those of its type with ids below `end_id` or, without that, those of all types.

@@ -13,6 +13,7 @@
 //!   x:<job>               when a task expires, in ms
 //! <cluster>:{1a3}:job-index, a sorted set with the score 0
 //!   a:Cart:ann:<stage>:<number>:<job>    the jobs of an actor
+//!   d:Cart:ann:<due ms>:<number>:<job>   its delayed jobs
 //!   t:<due ms>:<job>                     by due time
 //!   r:Cart:<lane>:<due ms>:<sent ms>:<job>   the tasks that wait for a worker
 //!   n:<class>:Cart:<since ms>:<job>      for lists
@@ -77,6 +78,16 @@ pub(super) fn stage_prefix(actor: &ActorKey, stage: Stage) -> String {
 
 pub(super) fn stage_entry(job: &JobCursor) -> String {
     format!("{}{:019}:{}", stage_prefix(job.id.actor(), job.stage), job.number, name(&job.id))
+}
+
+/// Returns what the entries `d:` of an actor's delayed jobs begin with.
+pub(super) fn delay_prefix(actor: &ActorKey) -> String {
+    format!("d:{}", format::row_entry(actor, ""))
+}
+
+pub(super) fn delay_entry(job: &JobCursor) -> Option<String> {
+    let due = to_millis(job.due.filter(|_| job.stage == Stage::Delayed)?);
+    Some(format!("{}{due:019}:{:019}:{}", delay_prefix(job.id.actor()), job.number, name(&job.id)))
 }
 
 pub(super) fn due_entry(job: &JobCursor) -> Option<String> {

@@ -271,6 +271,10 @@ impl<'a> Jobs<'a> {
                 let prefix = job_format::stage_prefix(actor, *stage);
                 (&vec![actor.partition()], [format!("[{prefix}"), format!("({prefix}:")])
             }
+            JobQuery::Delays(actor) => {
+                let prefix = job_format::delay_prefix(actor);
+                (&vec![actor.partition()], [format!("[{prefix}"), format!("({prefix}:")])
+            }
             JobQuery::OfActors { actor_type, id_prefix } => {
                 let prefix = match actor_type.is_empty() {
                     true => "a:".to_owned(),
@@ -459,6 +463,7 @@ type Place = (u16, String);
 fn place(query: &JobQuery, job: &JobCursor) -> Option<Place> {
     let entry = match query {
         JobQuery::OfActor(..) | JobQuery::OfActors { .. } => job_format::stage_entry(job),
+        JobQuery::Delays(_) => job_format::delay_entry(job)?,
         JobQuery::Due { .. } => job_format::due_entry(job)?,
         JobQuery::Newest { .. } => job_format::age(job),
         JobQuery::Ready(_) => return None,

@@ -88,6 +88,18 @@ for _, entry in ipairs(ARGV) do
   end
 end";
 
+/// Takes entries `a:`, and gives each delayed job that has a time its entry `d:`.
+const INDEX_DELAYS: &str = "
+for _, entry in ipairs(ARGV) do
+  local actor, number, job = entry:match('^a:([^:]*:[^:]*:)delayed:(%d+):(.*)')
+  if job and redis.call('ZSCORE', KEYS[2], entry) then
+    local head = redis.call('HGET', KEYS[1], 'h:' .. job) or ''
+    local verdict, was_claimed, wakes = head:match('^%S+ %S+ %S+ (%S+) %S+ %S+ %S+ %S+ (%S+) %S+ %S+ %S+ (%S+)')
+    local due = verdict and (verdict ~= '-' and was_claimed == '0' and '0' or wakes:match('^%d+$'))
+    if due then redis.call('ZADD', KEYS[2], '0', 'd:' .. actor .. ('0'):rep(19 - #due) .. due .. ':' .. number .. ':' .. job) end
+  end
+end";
+
 /// ARGV are the entry of a queue in the hash, the id of a message, and its body.
 const REPLACE_MESSAGE: &str = "
 local field = 'b:' .. ((redis.call('HGET', KEYS[1], ARGV[1]) or ''):match('^%d+') or '') .. ARGV[2]
@@ -128,7 +140,7 @@ pub(super) async fn run(store: &Inner) -> Result<()> {
         relay.empty_all().await.map_err(|problem| store.checks.problem(&problem))?;
     }
     migration.index_queues().await?;
-    migration.unpack_ranks().await
+    migration.index_jobs().await
 }
 
 struct Migration<'a> {
@@ -184,12 +196,13 @@ impl Migration<'_> {
             .await
     }
 
-    async fn unpack_ranks(&mut self) -> Result<()> {
+    async fn index_jobs(&mut self) -> Result<()> {
         let cluster = &self.store.cluster;
         let keys = |partition| [JOBS, JOB_INDEX].map(|name| partition_key(cluster, partition, name));
-        for (rows, word) in [("jobs", "a"), ("tasks that wait", "r")] {
-            let unpack = |partition, entries| script(UNPACK_RANKS, &keys(partition), entries);
-            self.walk(rows, JOB_INDEX, Some(word), unpack).await?;
+        let of_jobs = [UNPACK_RANKS, INDEX_DELAYS].concat();
+        for (rows, word, code) in [("jobs", "a", &*of_jobs), ("tasks that wait", "r", UNPACK_RANKS)] {
+            let index = |partition, entries| script(code, &keys(partition), entries);
+            self.walk(rows, JOB_INDEX, Some(word), index).await?;
         }
         Ok(())
     }

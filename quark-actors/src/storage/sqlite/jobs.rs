@@ -46,6 +46,10 @@ const ROW: &str = select!("INDEXED BY job_id WHERE cluster = ?1 AND type = ?2 AN
 const OF_ACTOR: &str = select!(
     "INDEXED BY job_order WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND stage = ?4 AND number > ?5 ORDER BY number"
 );
+const DELAYS: &str = select!(
+    "INDEXED BY job_delay WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND stage = 'delayed' AND coalesce(due_ms, ready_ms, routed_ms) >= ?4
+    AND (coalesce(due_ms, ready_ms, routed_ms), number) > (?4, ?5) ORDER BY coalesce(due_ms, ready_ms, routed_ms), number"
+);
 const OF_ALL_TYPES: &str = select!(
     "INDEXED BY job_order WHERE cluster = ?1 AND (type, id, stage, number) > (?2, ?3, ?4, ?5) ORDER BY type, id, stage, number"
 );
@@ -170,6 +174,11 @@ impl<'a> Jobs<'a> {
         match query {
             JobQuery::OfActor(actor, stage) => {
                 self.of_actor(actor, *stage, after.map_or(0, |after| after.number), most)
+            }
+            JobQuery::Delays(actor) => {
+                let due = after.and_then(|after| after.due).map_or(0, to_millis);
+                let number = after.map_or(0, |after| after.number.cast_signed());
+                self.rows(DELAYS, (self.cluster, &*actor.actor_type, &*actor.actor_id, due, number), most)
             }
             JobQuery::OfActors { actor_type, id_prefix } => {
                 let (of, id, stage, number) = after.map_or((&**actor_type, &**id_prefix, "", 0), |after| {

@@ -96,6 +96,8 @@ CREATE TABLE IF NOT EXISTS job (
 ) STRICT;
 CREATE UNIQUE INDEX IF NOT EXISTS job_id ON job (cluster, type, id, job);
 CREATE INDEX IF NOT EXISTS job_order ON job (cluster, type, id, stage, number);
+-- The delayed jobs of each actor by their times. Which column has that time depends on who looks for the job.
+CREATE INDEX IF NOT EXISTS job_delay ON job (cluster, type, id, coalesce(due_ms, ready_ms, routed_ms), number) WHERE stage = 'delayed';
 
 -- For lists and counts.
 CREATE INDEX IF NOT EXISTS job_status ON job (cluster, type, status, since_ms, id, job);

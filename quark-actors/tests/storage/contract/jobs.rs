@@ -25,6 +25,7 @@ impl CheckCommits<'_> {
         let check = CheckJobs { commits: self, store };
         check.a_job_is_read_as_it_was_written().await?;
         check.jobs_are_first_in_the_order_in_which_they_have_joined().await?;
+        check.the_delayed_jobs_of_an_actor_are_found_by_their_times().await?;
         check.a_job_is_claimed_with_its_start_only_if_it_is_first().await?;
         check.each_condition_refuses_the_whole_commit().await?;
         check.an_entry_is_added_once_and_replaced_only_by_a_higher_number().await?;
@@ -242,6 +243,37 @@ impl CheckJobs<'_> {
         self.has_order(actor, &[d, late], "after the first job was forgotten").await?;
         let found = self.find(&JobQuery::OfActor(actor.clone(), Stage::Ended), 2).await?;
         ensure!(found == [self.row(b).await?] && !found[0].is_first, "the ended jobs are {found:?}");
+        Ok(())
+    }
+
+    async fn the_delayed_jobs_of_an_actor_are_found_by_their_times(&self) -> Checked {
+        let actor = &self.actor("delays");
+        let [last, a, b, c, arrival, held] = &[(); 6].map(|()| job_of(actor));
+        let others = [job_of(&self.actor("delays:1")), job_of(&self.actor("delays2"))];
+        let times = [(last, FAR), (a, 9_000), (b, 9_000), (c, 9_000), (arrival, 0), (held, 10)];
+        for (nth, (job, time)) in times.into_iter().chain(others.iter().map(|job| (job, 5))).enumerate() {
+            let mut new = NewJob { delayed_until: Some(at(time)), ..new_job(1) };
+            new.start.is_task = nth > 1;
+            new.start.queue = if nth == 2 { "big" } else { "" }.into();
+            self.change(job, JobChange::Start(new)).await?;
+        }
+        self.change(held, update(JobState { is_delayed: true, wakes: None, ..JobState::default() })).await?;
+        self.started(actor).await?;
+        let has_delays = async |expected: &[&JobId], when: &str| -> Checked {
+            let rows = self.find(&JobQuery::Delays(actor.clone()), 2).await?;
+            let found: Vec<_> = rows.iter().map(|row| &row.id).collect();
+            ensure!(found == expected, "{when}, the delayed jobs are {found:?} instead of {expected:?}");
+            Ok(())
+        };
+        has_delays(&[arrival, a, b, c, last], "at first").await?;
+        self.change(arrival, update(JobState::default())).await?;
+        self.change(a, update(JobState { is_delayed: true, wakes: Some(at(9_001)), ..JobState::default() }))
+            .await?;
+        self.change(c, JobChange::Forget).await?;
+        has_delays(&[b, a, last], "after one has joined, one was put off and one is gone").await?;
+        for job in [last, a, b, arrival, held].into_iter().chain(&others) {
+            self.change(job, JobChange::Forget).await?;
+        }
         Ok(())
     }
 

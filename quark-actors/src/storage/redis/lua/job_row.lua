@@ -19,6 +19,7 @@ local function listings(j)
   if not j then return {} end
   local stage, due, of = stage_of(j), due_of(j), j.job:match('^[^:]*')
   local all = {['a:' .. j.job:sub(1, -33) .. stage .. ':' .. padded(j.number) .. ':' .. j.job] = true}
+  if stage == 'delayed' and due ~= '-' then all['d:' .. j.job:sub(1, -33) .. padded(due) .. ':' .. padded(j.number) .. ':' .. j.job] = true end
   local is_ready = due ~= '-' and j.lane and (j.status == 'queued' or j.status == 'waiting')
   if is_ready then all['r:' .. of .. ':' .. j.lane .. ':' .. padded(due) .. ':' .. padded(j.sent) .. ':' .. j.job] = true end
   if due ~= '-' and (not is_ready or j.verdict ~= '-') then all['t:' .. padded(due) .. ':' .. j.job] = true end
