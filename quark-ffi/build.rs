@@ -17,8 +17,8 @@ fn main() {
 /// tree.
 fn link_soname() {
     let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
-    // target/PROFILE/build/quark-ffi-HASH/out
-    if let Some(profile) = out.ancestors().nth(3) {
+    // target/PROFILE/build/quark-ffi/HASH/out
+    if let Some(profile) = out.ancestors().nth(4) {
         // Fails after the first build, because the link exists.
         let _ = std::os::unix::fs::symlink("libquark.so", profile.join("libquark.so.0"));
     }

@@ -284,9 +284,7 @@ async def test_a_start_gives_its_job_a_longer_limit_than_its_task_has(quark_clus
             await (await slow_export.astart()).result(LIMIT)
 
 
-@pytest.mark.parametrize(
-    ("never", "attempts"), [((), 2), (TimeoutError, 1), (lambda error: error.status < 500, 2)]
-)
+@pytest.mark.parametrize(("never", "attempts"), [((), 2), (TimeoutError, 1), (lambda error: error.status < 500, 2)])
 async def test_the_policy_of_a_task_without_a_limit_decides_about_that_of_a_start(
     quark_cluster, runs, caplog, never, attempts
 ):

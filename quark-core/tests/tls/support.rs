@@ -227,6 +227,6 @@ pub(crate) async fn until_connected(from: &Host, to: &Host) {
 }
 
 #[expect(deprecated, reason = "it is the one that Quark has")]
-pub(crate) fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+pub(crate) fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     rustls::crypto::ring::default_provider().into()
 }

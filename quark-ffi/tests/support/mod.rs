@@ -19,8 +19,8 @@ pub(crate) fn library_folder() -> PathBuf {
         return tree.join("lib");
     }
     let test = std::env::current_exe().expect("this program has a path");
-    // target/PROFILE/deps/programs-HASH
-    test.parent().and_then(Path::parent).expect("cargo's layout").to_owned()
+    // target/PROFILE/build/quark-ffi/HASH/out/programs-HASH
+    test.ancestors().nth(5).expect("cargo's layout").to_owned()
 }
 
 /// The folder of the compiled programs, which are kept from run to run.

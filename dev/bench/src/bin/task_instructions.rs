@@ -8,11 +8,12 @@ use std::error::Error;
 use std::future::ready;
 use std::hint::black_box;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use quark_actors::host::Options;
 use quark_actors::steps::step;
 use quark_actors::tasks::{Task, WithTasks as _};
-use quark_actors::{Beside, Silo, WithActors as _};
+use quark_actors::{Beside, Silo};
 use quark_testbed::Postgres;
 use tokio::sync::Notify;
 
@@ -41,7 +42,7 @@ async fn five_steps(job: Beside<()>, mut value: u64) -> quark_core::Result<u64> 
 }
 
 async fn worker(server: &Postgres, slots: usize) -> Result<Silo> {
-    let silo = Silo::builder("a").membership("memory://instructions".parse()?).storage(&server.url());
+    let silo = Silo::builder("a").membership("memory://instructions".parse()?).storage(server.url());
     let tasks = [Task::new("task", empty), Task::new("workflow", five_steps)];
     Ok(silo.tasks_with(Options::default(), slots, tasks).start().await?)
 }
@@ -70,7 +71,7 @@ fn main() -> Result<()> {
     counted(|| runtime.block_on(ALL_HAVE_RUN.notified()));
     let statements: f64 = server.sql("SELECT sum(calls) FROM pg_stat_statements")?.trim().parse()?;
 
-    runtime.block_on(silo.stop())?;
+    let _ = runtime.block_on(silo.stop(Duration::from_secs(60)));
     let done: usize = server.sql("SELECT count(*) FROM quark.jobs WHERE status = 'done'")?.trim().parse()?;
     assert_eq!(done, count, "the tasks that are done");
     println!("{}", statements / count as f64);

@@ -174,6 +174,8 @@ impl Programs {
             release.cargo(&[&["build", "--locked", "--profile=dist"], &targets[..]].concat())?;
         }
         if uses(Program::Cpp) {
+            // The build script of that commit puts this link where older versions of cargo had the library.
+            let _ = std::os::unix::fs::symlink("libquark.so", binaries.join("libquark.so.0"));
             compile_cpp(&release.tree, &binaries)?;
         }
         let venv = need_python(cases).then(|| release.install_wheel()).transpose()?;

@@ -1,5 +1,6 @@
 //! Runs one example with a time limit and compares its output.
 
+use std::env::consts::DLL_SUFFIX;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _};
@@ -31,7 +32,10 @@ fn build_libraries() -> Result<Vec<String>> {
     build.args(["--message-format=json-render-diagnostics", "--features", &process::tokio_of_the_tests()]);
     let output = process::step("the libraries of the examples", || process::run_quietly(&mut build))?;
     let messages = String::from_utf8_lossy(&output.stdout);
-    let mut arguments = vec![format!("-Ldependency={}", target().join("debug/deps").display())];
+    // Each crate has a folder of its own.
+    let libraries = messages.split('"').filter(|text| text.ends_with(".rlib") || text.ends_with(DLL_SUFFIX));
+    let folders = libraries.filter_map(|file| Path::new(file).parent());
+    let mut arguments: Vec<_> = folders.map(|folder| format!("-Ldependency={}", folder.display())).collect();
     for name in CRATES {
         let stem = format!("/lib{name}-");
         let file = messages.split('"').find(|text| text.contains(&stem) && text.ends_with(".rlib"));
