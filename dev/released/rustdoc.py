@@ -58,8 +58,8 @@ class Page(HTMLParser):
 
 
 def tidy(declaration: str) -> str:
-    """Returns a declaration as one line, without attributes and without the names of a function's arguments."""
-    line = " ".join(re.sub(r"#\[.*?\]\n", "", declaration).split())
+    """Returns a declaration as one line, without attributes, the signs of tooltips and the names of a function's arguments."""
+    line = " ".join(re.sub(r"#\[.*?\]\n|ⓘ", "", declaration).split())
     line = line.replace("( ", "(").replace(", )", ")").rstrip(",")
     angles = 0
     for start, char in enumerate(line.replace("->", "  ") if re.search(r"\bfn \w", line) else ""):

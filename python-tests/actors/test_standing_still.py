@@ -101,8 +101,12 @@ async def test_the_end_of_a_child_does_not_replay_its_held_parent(quark_cluster)
 
     @quark.task
     async def still_parent() -> None:
+        # A gather of nothing but steps would first be replayed when all children have ended.
+        async def branch(days):
+            await quark.step(f"child {days}", still_child, days).returns(str)
+
         effects.append("run")
-        await asyncio.gather(*(quark.step(f"child {days}", still_child, days).returns(str) for days in (1, 2, 3)))
+        await asyncio.gather(*map(branch, (1, 2, 3)))
 
     async with quark_cluster.silo("a", tasks=[still_parent, still_child]):
         job = await still_parent.astart()

@@ -8,7 +8,7 @@ use quark_core::Identity;
 use quark_core::pem::{self, Certificate, Subject};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, SanType, SigningKey as _,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SigningKey as _,
 };
 use time::{Duration, OffsetDateTime};
 use yasna::{ASN1Result, construct_der, parse_der};
@@ -37,7 +37,7 @@ impl Authority {
     /// # Errors
     /// Errors of the cryptography library; none are expected.
     pub fn new(valid: Duration) -> Result<(Self, Issued), String> {
-        let key = KeyPair::generate().map_err(text)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(text)?;
         let mut params = params(&key);
         (params.not_before, params.not_after) = from_now(valid);
         let certificate = params.self_signed(&key).map_err(text)?.pem();
@@ -87,7 +87,7 @@ impl Authority {
         }
         params.use_authority_key_identifier_extension = true;
         (params.not_before, params.not_after) = from_now(valid);
-        let key = KeyPair::generate().map_err(text)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(text)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(text)?;
         let certificate = match &self.name {
             None => certificate.pem(),

@@ -38,7 +38,8 @@ impl TlsServer {
         let issue = |name: &str| {
             let (mut params, key) = (
                 rcgen::CertificateParams::new([name.to_owned()]).unwrap(),
-                rcgen::KeyPair::generate().unwrap(),
+                // With TLS 1.2, the server takes a client's key only on the curve of its `ssl_ecdh_curve`.
+                rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
             );
             params.distinguished_name.push(rcgen::DnType::CommonName, name);
             file(name, &(params.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem()))

@@ -253,7 +253,7 @@ async fn the_update_indexes_the_delayed_jobs_in_redis() {
     let server = Server::start(&[]).await;
     load_commands(&server, &written.replace(":job-rows", ":jobs")).await;
     let index = format!("quark:{{{:03x}}}:job-index", ann().partition());
-    load_commands(&server, &format!(r#""ZREMRANGEBYLEX" "{index}" "[d:" "(d;""#)).await;
+    load_commands(&server, &format!(r#"ZREMRANGEBYLEX "{index}" "[d:" "(d;""#)).await;
     load_commands(&server, r#"SET "quark:store" "2 id""#).await;
     assert_eq!([&written, &commands(&server).await].map(|all| all.matches("\"d:Cart:ann:").count()), [2, 0]);
     store(&server.url()).commits().unwrap().jobs().unwrap().fence().await.unwrap();

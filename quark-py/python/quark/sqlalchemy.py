@@ -8,7 +8,7 @@ import contextlib
 import functools
 import inspect
 import weakref
-from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, Union, overload
+from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, Union, cast, overload
 
 import sqlalchemy
 
@@ -172,7 +172,6 @@ def _pending(session: Any) -> Optional[Pending]:
 def _connection_of(session: Any) -> Connection:
     if isinstance(session, Connection):
         return session
-    connection: Connection
     try:
         connection = session.connection()
     except (UnboundExecutionError, AssertionError) as error:  # A ShardedSession asserts that it is given a class.
@@ -180,7 +179,7 @@ def _connection_of(session: Any) -> Connection:
             way_out = 'pass one of its connections instead, as in session.connection(bind_arguments={"mapper": User})'
             raise InvalidArgumentError(f"session: has no `bind`, so Quark cannot tell which transaction to join; {way_out}") from error
         connection = session.connection(bind_arguments={"bind": bind})
-    return connection
+    return cast(Connection, connection)
 
 
 def _sole_bind(session: Any) -> Union[Engine, Connection, None]:

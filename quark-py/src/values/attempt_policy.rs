@@ -11,8 +11,8 @@ pub(crate) fn convert(given: &Bound<'_, PyAny>) -> PyResult<AttemptPolicy> {
     let (py, mut policy) = (given.py(), AttemptPolicy::default());
     if let Some(timeout) = args::timeout("attempt_timeout", &given.getattr("attempt_timeout")?)? {
         policy.set_timeout(timeout).or_raise(py)?;
-        policy.set_timeout_final(given.getattr("is_timeout_final")?.extract()?);
     }
+    policy.set_timeout_final(given.getattr("is_timeout_final")?.extract()?);
     if let Some(grace) = Some(given.getattr("grace")?).filter(|grace| !grace.is_none()) {
         policy.set_grace(args::duration("grace", &grace)?).or_raise(py)?;
     }

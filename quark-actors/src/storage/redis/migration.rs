@@ -92,7 +92,7 @@ end";
 const INDEX_DELAYS: &str = "
 for _, entry in ipairs(ARGV) do
   local actor, number, job = entry:match('^a:([^:]*:[^:]*:)delayed:(%d+):(.*)')
-  if job and redis.call('ZSCORE', KEYS[2], entry) then
+  if job and redis.call('ZRANGEBYLEX', KEYS[2], '[' .. entry, '[' .. entry)[1] then
     local head = redis.call('HGET', KEYS[1], 'h:' .. job) or ''
     local verdict, was_claimed, wakes = head:match('^%S+ %S+ %S+ (%S+) %S+ %S+ %S+ %S+ (%S+) %S+ %S+ %S+ (%S+)')
     local due = verdict and (verdict ~= '-' and was_claimed == '0' and '0' or wakes:match('^%d+$'))

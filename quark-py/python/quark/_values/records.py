@@ -368,8 +368,8 @@ class Struct(Record):
 
     def declared(self) -> Iterable[Field]:
         names, defaults = self.cls.__struct_fields__, self.cls.__struct_defaults__
-        defaults = [msgspec.NODEFAULT] * (len(names) - len(defaults)) + list(defaults)
-        for name, key, given in zip(names, self.cls.__struct_encode_fields__, defaults):
+        of_each: List[Any] = [msgspec.NODEFAULT] * (len(names) - len(defaults)) + list(defaults)
+        for name, key, given in zip(names, self.cls.__struct_encode_fields__, of_each):
             default = given.factory if type(given).__name__ == "Factory" else Constant(given)
             yield self.field(name, None if given is msgspec.NODEFAULT else default, key)
 

@@ -13,8 +13,7 @@ from .._fence.waiting_tasks import RunOnLoop, runs_on
 from .._runtime.errors import QuarkError
 from .._runtime.event_loop import bridge
 from .._runtime.requests import encodable
-from .step_levels import Level, level_in
-from .steps import Step
+from .step_levels import Level, OneStep, level_in
 from .timers import timer_around
 
 #: A look at all tasks of a loop is followed by a pause that is this many times as long.
@@ -72,5 +71,5 @@ def _live_code(run: RunOnLoop) -> Optional[str]:
 
 def _group_of_step(task: "asyncio.Task[Any]") -> Optional[int]:
     """Returns a number for the ``gather`` or ``TaskGroup`` that alone awaits a task which is nothing but a step."""
-    groups = [group_of(waiter) for waiter in waiters_of(task)] if isinstance(task.get_coro(), Step) else []
+    groups = [group_of(waiter) for waiter in waiters_of(task)] if isinstance(task.get_coro(), OneStep) else []
     return id(groups[0]) if len(groups) == 1 and groups[0] is not None else None

@@ -64,6 +64,10 @@ class OpenWait(NamedTuple):
     kind: str
 
 
+class OneStep:
+    """Marks a coroutine that is one step, so that no code of the program follows it in its task."""
+
+
 class Level:
     """One run of a job, or one attempt of a step."""
 

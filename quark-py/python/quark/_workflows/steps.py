@@ -43,6 +43,7 @@ from .clean_up import handles_cancellation, is_running_clean_up
 from .step_levels import (
     CurrentStep,
     Level,
+    OneStep,
     OpenWait,
     check_unchanged,
     current_level,
@@ -409,7 +410,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         return f"<quark.{type(self).__name__} {self._plan.name!r}>"
 
 
-class Step(_Entry[_Result]):
+class Step(_Entry[_Result], OneStep):
     """A step that runs when it is awaited, unless its outcome is stored. Returned by :func:`step`."""
 
     def __init__(self, level: Level, name: str, work: Work) -> None:

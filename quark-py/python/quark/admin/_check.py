@@ -62,7 +62,7 @@ async def check(
 
 
 def _classes(code: Mapping[str, Any]) -> dict[str, Any]:
-    actors = [one.func if isinstance(one, functools.partial) else one for one in code.get("actors") or ()]
+    actors: list[Any] = [one.func if isinstance(one, functools.partial) else one for one in code.get("actors") or ()]
     return {kind.type_name: kind for kind in [*actors, *(task._quark_kind() for task in code.get("tasks") or ())]}
 
 

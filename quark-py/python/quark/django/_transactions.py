@@ -3,7 +3,7 @@
 import contextlib
 import functools
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Callable, Optional
+from typing import TYPE_CHECKING, Any, Callable, Optional, cast
 
 from asgiref.sync import sync_to_async
 from django.db import connections, transaction
@@ -305,7 +305,7 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
         job = message.send(execute, _settings.cluster(), functools.partial(transaction.on_commit, using=connection.alias))
         if stand_in.current() is None and (connection.in_atomic_block or connection.get_autocommit()):
             transaction.on_commit(functools.partial(_send_hint, connection, message), connection.alias)
-        return job
+        return cast(Optional[str], job)
     if _has_transaction(connection):
         _pending.keep(connection, message, _store)
     else:

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use quark_core::host::CallKey;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
+use unicode_properties::{GeneralCategoryGroup as Group, UnicodeGeneralCategory as _};
 
 use crate::storage::ActorKey;
 use crate::storage::jobs::JobId;
@@ -35,8 +36,9 @@ pub(super) fn derived_number(method: &str, key: &str) -> MessageId {
 /// Takes a string without control characters.
 fn python_repr(text: &str) -> String {
     let quote = if text.contains('\'') && !text.contains('"') { '"' } else { '\'' };
-    // After a letter, Rust escapes the same characters as Python.
-    let is_printable = |sign: char| sign.is_ascii() || format!("a{sign}").escape_debug().count() == 2;
+    let is_printable = |sign: char| {
+        sign.is_ascii() || !matches!(sign.general_category_group(), Group::Other | Group::Separator)
+    };
     let mut written = String::from(quote);
     for sign in text.chars() {
         let _ = match u32::from(sign) {
