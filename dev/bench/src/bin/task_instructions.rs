@@ -2,7 +2,7 @@
 //!
 //! `task_instructions NAME COUNT SLOTS` has a worker run a backlog of so many tasks on PostgreSQL within the function `counted`, and
 //! prints the number of statements that it has sent for each. The file uses only what the last release has too, so that it can be
-//! copied into a checkout of that.
+//! copied into a checkout of that. `dev/bench/instructions-released.txt` has its counts.
 
 use std::error::Error;
 use std::future::ready;
