@@ -298,11 +298,11 @@ impl Request {
     /// ``def`` job that was cancelled, and in a step whose timeout has passed, or whose result nobody wants any longer.
     #[getter]
     fn is_abandoned(&self, py: Python<'_>) -> PyResult<bool> {
-        if let Some(job) = self.1.get().and_then(|purpose| purpose.cancellation.as_ref())
-            && (job.is_requested()
-                || py.import("quark._runtime.owner")?.call_method0("should_step_stop")?.is_truthy()?)
-        {
-            return Ok(true);
+        if let Some(job) = self.1.get().and_then(|purpose| purpose.cancellation.as_ref()) {
+            // A look at its calls would count as a refused one, after which the job's next turn is no longer refused.
+            return Ok(job.is_requested()
+                || py.import("quark._runtime.owner")?.call_method0("should_step_stop")?.is_truthy()?
+                || self.with(CoreRequest::is_abandoned));
         }
         Ok(self.with(|request| host::are_calls_stopped(request) || request.is_abandoned()))
     }

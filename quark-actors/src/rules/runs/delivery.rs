@@ -1022,10 +1022,11 @@ impl Delivery {
             .reason()
             .filter(|_| !self.is_cancelled() && !self.is_cleaning_up())
             .inspect(|reason| self.cancel(*reason));
-        if let Some(journal) = self.journal.as_ref().filter(|_| self.is_cancelled()) {
+        let is_cancelled = self.is_cancelled();
+        if let Some(journal) = self.journal.as_ref().filter(|_| is_cancelled) {
             journal.answer_cancellation();
         }
-        self.is_cancelled()
+        is_cancelled
     }
 
     fn tell_host(&self) {
