@@ -105,7 +105,7 @@ const ROOMS: &[&[&str]] = &[
     &["engine/tasks/worker", "engine/held_jobs", "engine/job_requests", "engine/inspect"],
     &["engine/dispatcher", "engine/actors/interleave", "engine/actors/key_reader"],
     &["engine/scanner + engine/handles"],
-    &["engine/limits"],
+    &["engine/limits", "engine/executor"],
     &["engine/runs + engine/reminders + engine/messages + engine/job_census"],
     &["engine/jobs", "engine/tasks/task_clash", "engine/tasks/task_queues"],
     &["engine/controls", "engine/growth", "engine/wakeup"],

@@ -97,6 +97,7 @@ fn add_named_type<A: Actor>(
         operations,
         schema: options.schema,
         default_state: options.default_state.clone(),
+        is_task: slots.is_some(),
     });
     RustHost(shared).join(name, options, slots, silo)
 }
@@ -114,6 +115,7 @@ trait AnyType: Send + Sync {
     fn silence_timeout(&self) -> Duration;
     fn operation_options(&self) -> OperationOptions;
     fn private_methods(&self) -> &'static [&'static str];
+    fn blank_object(&self) -> Option<Box<dyn Any + Send + Sync>>;
 }
 
 /// A [`Ticket`] of the type's state.
@@ -150,6 +152,7 @@ struct Shared<A: Actor> {
     schema: u32,
     /// The encoded default state. An actor whose own differs has a default that is not constant.
     default_state: Bytes,
+    is_task: bool,
 }
 
 impl<A: Actor> Shared<A> {
@@ -234,11 +237,19 @@ impl Host for RustHost {
     fn private_methods(&self) -> &[&str] {
         self.0.private_methods()
     }
+
+    fn blank_object(&self) -> Option<Self::Object> {
+        self.0.blank_object()
+    }
 }
 
 impl<A: Actor> AnyType for Shared<A> {
     fn private_methods(&self) -> &'static [&'static str] {
         A::PRIVATE
+    }
+
+    fn blank_object(&self) -> Option<Box<dyn Any + Send + Sync>> {
+        self.is_task.then(|| Box::new(Live { actor: (self.new)(""), state: Mutex::new(None) }) as _)
     }
 
     fn starters(&self) -> &Starters<RustAssignment> {
@@ -334,7 +345,9 @@ async fn granted<A: Actor>(
     live: &Live<A>,
     ticket: Ticket<A::State>,
 ) -> Option<RustAssignment> {
-    let mut turn = match assignment.is_loan().then(|| load(shared, &assignment, &live.actor)) {
+    let mut turn = match (assignment.is_loan() || shared.is_task)
+        .then(|| load(shared, &assignment, &live.actor))
+    {
         None => live.begin_turn(shared, &assignment)?,
         Some(Ok((state, before))) => shared.turn(&assignment, state, before)?,
         Some(Err(error)) => return assignment.failed(|error| ticket.deny(error), Failure::refusal(error)),

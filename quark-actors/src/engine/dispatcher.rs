@@ -1,34 +1,33 @@
-//! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](crate::engine::runs::round).
+//! Looks after the stored work of one type's actors on this silo, in [rounds](Rounds). A round runs an actor's
+//! [messages](crate::engine::messages::round), or hands its first job to the [executor](Executor).
+//!
+//! Nothing is read until the actor's hand-over to this silo has ended.
 
 use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use foldhash::HashSet;
 use futures_util::FutureExt as _;
 use prost::Message as _;
-use quark_core::hints::Hint;
 use quark_core::metrics::{JobCause, JobTrouble, RunningTask, WorkerLoad};
 use quark_core::{Caller, Delivered, Request, Result, Text, host};
-use tokio::sync::{Notify, OwnedSemaphorePermit};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::controls::{KnownOrders, Orders};
+use super::executor::{Executor, Owner, cancelled_jobs};
 use super::growth::{Growth, PATIENCE};
 use super::jobs::dropped::Dropped;
 use super::jobs::new_job::NewJob;
-use super::jobs::{erasures, order, reads};
+use super::jobs::{erasures, lines, order, reads};
+use super::messages::round::MessageRound;
 use super::messages::{due_queues, held};
 use super::runs::active_rounds::ActiveRounds;
-use super::runs::courier::Courier;
 use super::runs::holders::{Answer, Question};
-use super::runs::round::Round;
 use super::runs::rounds::{Kind, Next, Rounds, Source};
+use super::runs::scope::RunScope;
 use super::runs::strangers::Strangers;
-use super::runs::waiters::Waiters;
 use super::scanner;
-use super::tasks::task_clash::ClashWatch;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
 use crate::base::clock::{Alarm, WorkGuard};
 use crate::engine::actors::directory::Mailboxes;
@@ -36,16 +35,17 @@ use crate::persist::Draft;
 use crate::persist::type_context::{TypeContext, silo_ended};
 use crate::rules::jobs::JobId;
 use crate::rules::jobs::verdicts::{self, cancellation};
-use crate::rules::runs::{Delivery, Run};
-use crate::rules::workflows::{Departure, Entry, JobSlots, Rest, Slow};
+use crate::rules::runs::{JobRun, Run};
+use crate::rules::workflows::{Departure, Entry, Rest, Slow};
+use crate::storage::ActorKey;
 use crate::storage::commit::Outcome;
-use crate::storage::jobs::FoundTask;
 use crate::storage::queues::MessageId;
-use crate::storage::{ActorKey, hints};
 use crate::values::reminder::ReminderOp;
 
 /// The number of actors of a type that handle messages at once.
 const MAX_ROUNDS: usize = 1_024;
+/// How long a round waits for its actor's hand-over before it lets others go first, and how often it looks.
+const HANDOVER_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
 /// The time for which jobs may wait for a place while none ends, before the health says so.
 const STANDSTILL: Duration = Duration::from_secs(300);
 
@@ -54,17 +54,14 @@ pub(crate) struct Dispatcher {
     mailboxes: Weak<dyn Mailboxes>,
     /// By [`Kind`].
     rounds: [Mutex<Rounds>; 4],
-    active: ActiveRounds,
+    /// The number of rounds that have begun and not ended.
+    under_way: AtomicUsize,
+    messages: ActiveRounds,
     newest_read: NewestRead,
-    places: JobSlots,
+    executor: Arc<Executor>,
     /// The course of the jobs that wait for a place, during the view with this version.
     queue: Mutex<(u64, Option<Growth>)>,
     waiting_tasks: AtomicUsize,
-    /// Tells the worker of the jobs of this task.
-    hint: Hint,
-    round_begins: Arc<Notify>,
-    waiters: Waiters,
-    clash: ClashWatch,
     alarm: Arc<Alarm>,
 }
 
@@ -72,23 +69,16 @@ impl Dispatcher {
     pub(crate) fn new(context: Arc<TypeContext>, mailboxes: Weak<dyn Mailboxes>) -> Arc<Self> {
         let alarm = Alarm::new(context.options().clock.clone());
         // The owner of a task has rounds for it that need no slot.
-        let jobs = context.operations().max_jobs.saturating_add(if context.job_policy().runs_anywhere() {
-            MAX_ROUNDS
-        } else {
-            0
-        });
+        let jobs = if context.is_task() { MAX_ROUNDS } else { context.operations().max_jobs };
         Arc::new(Self {
-            places: JobSlots::new(&context, alarm.clone()),
+            executor: Executor::new(context.clone(), mailboxes.clone(), alarm.clone()),
             rounds: [MAX_ROUNDS, jobs, MAX_ROUNDS, MAX_ROUNDS]
                 .map(|at_once| Mutex::new(Rounds::new(at_once))),
             queue: Mutex::default(),
-            active: ActiveRounds::default(),
+            under_way: AtomicUsize::default(),
+            messages: ActiveRounds::default(),
             newest_read: NewestRead::default(),
             waiting_tasks: AtomicUsize::default(),
-            hint: hints::task(context.name()),
-            round_begins: Arc::default(),
-            waiters: Waiters::default(),
-            clash: ClashWatch::default(),
             alarm,
             context,
             mailboxes,
@@ -124,7 +114,11 @@ impl Dispatcher {
     fn obey(&self, orders: &Orders, before: &Orders) {
         let name = self.context.name();
         let is_paused = orders.paused.contains_key(name.as_str());
-        self.active.jobs().iter().for_each(|job| job.set_paused(Departure::PausedType, is_paused));
+        self.executor
+            .running()
+            .jobs()
+            .iter()
+            .for_each(|job| job.set_paused(Departure::PausedType, is_paused));
         if let Some((is_erased, mailboxes)) = orders.erased_since(before).zip(self.mailboxes.upgrade()) {
             mailboxes.reload(&|id| is_erased(name, id));
         }
@@ -143,7 +137,9 @@ impl Dispatcher {
     pub(crate) fn wake(self: &Arc<Self>, id: Text, wakeup: Wakeup) {
         let priority = if let Wakeup::Ranked(priority) = wakeup { priority } else { 0 };
         let (kind, source) = match wakeup {
-            Wakeup::Ready if self.context.job_policy().runs_anywhere() => return self.wake_worker(&id),
+            Wakeup::Ready if self.context.job_policy().runs_anywhere() => {
+                return self.executor.wake_worker(&id);
+            }
             Wakeup::Messages => (Kind::Messages, Source::Store),
             Wakeup::Carried(message) => (Kind::Messages, Source::Wakeups(vec![message])),
             Wakeup::Jobs | Wakeup::Ranked(_) | Wakeup::Ready => (Kind::Jobs, Source::Store),
@@ -167,47 +163,22 @@ impl Dispatcher {
                 if let Some(caller) = self.context.caller() {
                     host::report_job_end(caller, &id, JobId::new(self.context.key(&id), job));
                 }
-                return self.waiters.ended(id, job, None);
+                return self.executor.waiters().ended(id, job, None);
             }
         };
         if kind == Kind::Jobs {
-            self.note_news(&id);
+            self.executor.running().note_news(&id);
         }
         self.rounds(kind).wake(id, source, priority, self.alarm.now());
         self.begin_rounds(kind);
     }
 
-    fn note_news(&self, id: &Text) {
-        self.active.note_news(id);
-        self.active.journal(id).inspect(|journal| journal.doubt(true));
-    }
-
-    /// Does nothing unless this is the type of a task.
-    fn wake_worker(&self, id: &Text) {
-        self.context.task_slots().inspect(|slots| slots.wake(self.hint, self.context.key(id).partition()));
-    }
-
-    /// For a task without a round, whose [pause](crate::values::task_slots::TaskSlots::pause_of_idle_task) is longer than `least`: returns a wait for
-    /// the end of that, which gives false as soon as a round begins.
+    /// For a task without work, whose [pause](crate::values::task_slots::TaskSlots::pause_of_idle_task) is longer than `least`: returns a wait for
+    /// the end of that, which gives false as soon as one of its jobs begins.
     pub(crate) fn rest(&self, least: Duration) -> Option<impl Future<Output = bool> + use<>> {
         let pause = self.context.task_slots()?.pause_of_idle_task().filter(|pause| *pause > least)?;
-        let begins = self.round_begins.clone().notified_owned();
+        let begins = self.executor.task_begins();
         self.is_idle().then_some(async move { tokio::time::timeout(pause, begins).await.is_err() })
-    }
-
-    /// Begins a round that claims a task and runs it. Returns the slot if its id has a round on this silo already.
-    pub(super) fn take_task(
-        self: &Arc<Self>,
-        task: FoundTask,
-        slot: OwnedSemaphorePermit,
-    ) -> Option<OwnedSemaphorePermit> {
-        debug_assert_eq!(task.row().id.actor().actor_type, *self.context.name());
-        let id = task.row().id.actor().actor_id.clone();
-        if !self.rounds(Kind::Jobs).begin_at_once(&id) {
-            return Some(slot);
-        }
-        self.context.spawn(self.round(Kind::Jobs, id, Source::Task(Box::new(task), slot), None));
-        None
     }
 
     /// Returns false if a task that is claimed here could not run.
@@ -215,16 +186,8 @@ impl Dispatcher {
         self.mailboxes.upgrade().is_some_and(|mailboxes| mailboxes.can_begin_tasks())
     }
 
-    pub(super) fn clash(&self) -> &ClashWatch {
-        &self.clash
-    }
-
-    pub(super) fn running_jobs(&self) -> usize {
-        self.active.jobs().iter().filter(|job| job.has_begun() && !job.is_cancelled()).count()
-    }
-
-    pub(super) fn ids_with_job_rounds(&self) -> HashSet<Text> {
-        self.active.ids(Kind::Jobs)
+    pub(crate) fn executor(&self) -> &Arc<Executor> {
+        &self.executor
     }
 
     /// Begins the rounds that are due, as far as there is room.
@@ -243,10 +206,10 @@ impl Dispatcher {
     pub(crate) fn offer(self: &Arc<Self>, id: &Text, job: &NewJob) {
         let may_run = |caller| {
             KnownOrders::of(caller).is_paused(self.context.name()) == Some(false)
-                && !self.clash.leaves(caller, job.job())
+                && !self.executor.clash().leaves(caller, job.job())
         };
         if self.context.caller().is_some_and(may_run)
-            && !self.places.are_all_taken()
+            && !self.executor.slots().are_all_taken()
             && self.rounds(Kind::Jobs).begin_at_once(id)
         {
             let mut round = Box::pin(self.round(Kind::Jobs, id.clone(), Source::New(job.clone()), None));
@@ -264,58 +227,63 @@ impl Dispatcher {
         source: Source,
         woken: Option<Instant>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let (this, reading, work) = (self.clone(), self.active.add(kind, &id), self.work());
-        self.round_begins.notify_waiters();
+        let (this, mut work) = (self.clone(), self.work());
+        let reading = (kind == Kind::Messages).then(|| self.messages.add(&id));
+        self.under_way.fetch_add(1, Ordering::AcqRel);
         async move {
-            let (context, mailboxes, mut work) = (&this.context, this.mailboxes.upgrade(), work);
-            let room = Once::new();
+            let (mailboxes, room, priority) = (this.mailboxes.upgrade(), Once::new(), AtomicI16::new(0));
             let make_room = || room.call_once(|| this.rounds(kind).make_room());
-            let (Some(caller), Ok(link), Some(mailboxes)) =
-                (context.caller(), context.link(), mailboxes.as_deref())
-            else {
-                make_room();
-                return this.end_round(kind, id, Next::Nothing, 0);
+            let owner = Owner {
+                make_room: &|| {
+                    make_room();
+                    this.begin_rounds(kind);
+                },
+                gives_way: &|own| {
+                    priority.store(own, Ordering::Relaxed);
+                    this.rounds(kind).has_higher(own)
+                },
             };
-            let (active, alarm, actor) = (&this.active, &this.alarm, context.key(&id));
-            let courier = Courier {
-                context,
-                caller,
-                link,
-                mailboxes,
-                active,
-                waiters: &this.waiters,
-                alarm,
-                actor,
-                reading,
-                needs_ownership: !context.job_policy().runs_anywhere()
-                    || kind != Kind::Delays && !matches!(source, Source::Task(..)),
-            };
-            let step_aside = || {
-                make_room();
-                this.begin_rounds(kind);
-                this.wake_worker(&id);
-            };
-            let priority = AtomicI16::new(0);
-            let gives_way = |own| {
-                priority.store(own, Ordering::Relaxed);
-                this.rounds(kind).has_higher(own)
-            };
-            let round = Round {
-                courier,
-                newest_read: &this.newest_read,
-                places: &this.places,
-                clash: &this.clash,
-                make_room: &step_aside,
-                gives_way: &gives_way,
-            };
-            let next = round.run(kind, source, woken, &mut work).await;
+            let mut next = Next::Nothing;
+            if let Some(scope) =
+                &RunScope::new(&this.context, mailboxes.as_deref(), &this.alarm, this.context.key(&id))
+            {
+                // Any worker lets the delayed jobs of a task join their order.
+                let is_for_anyone = kind == Kind::Delays && this.context.is_task();
+                let is_here = || if is_for_anyone { this.context.is_serving() } else { scope.is_here() };
+                let (active, newest_read) = (&this.messages, &this.newest_read);
+                let result = match (kind, &reading) {
+                    _ if !has_arrived(scope, is_here).await => Ok(Next::Awaited(woken)),
+                    (_, Some(reading)) => {
+                        Box::pin(MessageRound { scope, active, reading, newest_read }.run(source, woken))
+                            .await
+                    }
+                    (Kind::Verdicts, _) => Box::pin(this.carry_out_verdicts(scope)).await,
+                    (Kind::Delays, _) => Box::pin(end_delays(scope)).await,
+                    _ => {
+                        let new = if let Source::New(new) = source { Some(new) } else { None };
+                        Box::pin(this.executor.run_first(scope, owner, new, &mut work)).await
+                    }
+                };
+                next =
+                    if is_here() { result.unwrap_or_else(|_| scope.retry()) } else { pass_on(scope, kind) };
+            }
             make_room();
             this.end_round(kind, id, next, priority.into_inner());
         }
     }
 
+    async fn carry_out_verdicts(&self, scope: &RunScope<'_>) -> Result<Next> {
+        if cancelled_jobs::carry_out(&self.executor, scope).await? {
+            scope.wake(scope.actor.clone(), Wakeup::Jobs);
+        }
+        erasures::carry_out(scope.link, &scope.actor, &|to, wakeup| scope.wake(to, wakeup)).await?;
+        Ok(Next::Nothing)
+    }
+
     fn end_round(self: &Arc<Self>, kind: Kind, id: Text, next: Next, priority: i16) {
-        if self.active.remove(kind, &id)
+        self.under_way.fetch_sub(1, Ordering::AcqRel);
+        if kind == Kind::Messages
+            && self.messages.remove(&id)
             && let Some(mailboxes) = self.mailboxes.upgrade()
         {
             mailboxes.let_go(&id);
@@ -326,7 +294,7 @@ impl Dispatcher {
         self.rounds(kind).ended(id.clone(), if is_far { Next::Nothing } else { next }, priority);
         self.begin_rounds(kind);
         if kind != Kind::Messages {
-            self.wake_worker(&id);
+            self.executor.wake_worker(&id);
         }
     }
 
@@ -343,13 +311,13 @@ impl Dispatcher {
         let drops_jobs = draft.rows().cancels_jobs() || forgets || deletes && has_jobs;
         let mut dropped = Dropped::default();
         if drops_jobs {
-            self.active.set_cancelling(id, true);
+            self.executor.running().set_cancelling(id, true);
         }
         if drops_jobs || has_jobs && (draft.ends_watch() || !draft.rows().changes().is_empty()) {
             match Box::pin(self.complete(&actor, drops_jobs, &mut draft)).await {
                 Ok(done) => dropped = done,
                 Err(error) => {
-                    self.active.set_cancelling(id, false);
+                    self.executor.running().set_cancelling(id, false);
                     return tell(Err(error));
                 }
             }
@@ -363,11 +331,11 @@ impl Dispatcher {
             Err(error) => error.delivered() != Delivered::No,
         };
         if may_be_stored && deletes {
-            self.active.outdate(Kind::Messages, id);
+            self.messages.outdate(id);
         }
         if drops_jobs {
-            if let Some(job) = may_be_stored.then(|| self.active.outdate(Kind::Jobs, id)).flatten() {
-                match dropped.of_job(job.work().id()) {
+            if let Some(job) = may_be_stored.then(|| self.executor.running().outdate(id)).flatten() {
+                match dropped.of_job(job.stored_job().id().message()) {
                     Some(how) if decision.is_ok() => job.tell(verdicts::dismissal(how).into()),
                     _ if job.read(Run::is_finishing) => {}
                     // The jobs of others outlive a deletion, and begin again. In doubt, the next run finds out.
@@ -375,7 +343,7 @@ impl Dispatcher {
                     _ => {}
                 }
             }
-            self.active.set_cancelling(id, false);
+            self.executor.running().set_cancelling(id, false);
         }
         if let Some(mailboxes) = (may_be_stored && deletes).then(|| self.mailboxes.upgrade()).flatten() {
             // Its messages to itself are gone, and must not start it again.
@@ -388,7 +356,7 @@ impl Dispatcher {
         let at_front = at_front.map(|decision| decision.sent);
         let has_news = decision.as_ref().is_ok_and(|decision| decision.outcome == Outcome::StoredWithNews);
         if has_news {
-            self.active.journal(id).inspect(|journal| journal.doubt(true));
+            self.executor.running().job(id).inspect(|job| job.journal().doubt(true));
         }
         if forgets && decision.as_ref().is_ok_and(|decision| decision.outcome.is_stored()) {
             // Jobs that could be retried need a commit of their own, and must be gone before the turn answers. If that fails, the
@@ -401,11 +369,11 @@ impl Dispatcher {
             receivers.wake(caller, at_front, || self.work());
         }
         for job in dropped.removed().iter().filter(|_| may_be_stored) {
-            self.waiters.ended(id.clone(), *job, None);
+            self.executor.waiters().ended(id.clone(), *job, None);
         }
         // A commit that only writes a tag may have confirmed a change of the state.
         if has_jobs && (changes_state || settles) {
-            self.active.journal(id).inspect(|journal| journal.notice_state());
+            self.executor.running().job(id).inspect(|job| job.journal().notice_state());
         }
     }
 
@@ -419,7 +387,7 @@ impl Dispatcher {
         if !drops_jobs {
             return Ok(Dropped::default());
         }
-        let running = self.active.job(&actor.actor_id);
+        let running = self.executor.running().job(&actor.actor_id);
         Dropped::complete(&self.context, actor, running.as_deref(), deletes, rows).await
     }
 
@@ -429,13 +397,11 @@ impl Dispatcher {
         &self.context
     }
 
-    pub(super) fn waiters(&self) -> &Waiters {
-        &self.waiters
-    }
-
     /// Takes the news that a job was cancelled. It begins no step from now on.
     pub(super) fn has_cancelled(self: &Arc<Self>, id: &Text, job: MessageId) {
-        if let Some(running) = self.active.job(id).filter(|running| running.work().id() == job) {
+        if let Some(running) =
+            self.executor.running().job(id).filter(|running| running.stored_job().id().message() == job)
+        {
             running.tell(vec![Entry::of_verdict(cancellation(verdicts::BY_CALLER))]);
         }
         self.wake(id.clone(), Wakeup::Verdicts);
@@ -443,48 +409,33 @@ impl Dispatcher {
 
     /// Returns what this job of the actor waits for, if it runs here and only waits.
     pub(super) fn rest_of(&self, id: &Text, job: &str) -> Option<Rest> {
-        let running = self.active.job(id).filter(|running| running.stored_job().id().to_string() == job);
-        running?.journal().filter(|journal| journal.is_resting()).map(|journal| journal.rest())
+        let running =
+            self.executor.running().job(id).filter(|running| running.stored_job().id().to_string() == job);
+        running.filter(|job| job.journal().is_resting()).map(|job| job.journal().rest())
     }
 
     // ---- Moves and the stop --------------------------------------------------------------------------------------
 
     /// Ends the rounds of the actors that match. Returns those whose hand-over must wait for their messages.
     pub(crate) fn interrupt(&self, matches: &dyn Fn(&str) -> bool) -> Vec<Text> {
-        self.waiters.dismiss(matches);
-        self.active.interrupt(matches)
+        self.executor.waiters().dismiss(matches);
+        self.executor.running().hand_over(matches);
+        self.messages.interrupt(matches)
     }
 
     /// Ends the run of an actor's job, which can no longer see the state.
     pub(crate) fn begin_job_again(&self, id: &Text) {
-        self.active.job(id).filter(|job| !job.read(Run::is_finishing)).inspect(|job| job.leave());
-    }
-
-    /// Begins no further job, and waits until those that run have stored their running steps.
-    pub(crate) async fn end_steps(&self) {
-        self.active.close_jobs();
-        while self.active.has_steps() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    }
-
-    /// Says that the stop of the silo has no drain.
-    pub(crate) fn lift_limit_of_steps(&self) {
-        self.active.lift_limit_of_steps();
-    }
-
-    /// In a stop without a drain, waits for the running steps of the jobs that leave.
-    pub(crate) async fn outwait_steps(&self) {
-        self.active.outwait_steps().await;
+        self.executor.running().job(id).filter(|job| !job.read(Run::is_finishing)).inspect(|job| job.leave());
     }
 
     /// Has all queues read again, because another silo may have run their messages.
     pub(crate) fn distrust(&self) {
-        self.active.outdate_all();
+        self.messages.interrupt(&|_| true);
+        self.executor.running().outdate_all(&|_| true);
     }
 
     pub(crate) fn runs_messages(&self, id: &Text) -> bool {
-        self.active.is_engaged(Kind::Messages, id)
+        self.messages.is_engaged(id)
     }
 
     /// Answers [`HOLDS`](crate::engine::runs::holders::HOLDS).
@@ -492,11 +443,11 @@ impl Dispatcher {
         let is_job = Question::decode(request.payload().clone()).unwrap_or_default().is_about_job;
         // The owner of a task gets its wake-ups, and passes them on by asking.
         if is_job && self.context.job_policy().runs_anywhere() {
-            self.note_news(&request.envelope().actor_id);
+            self.executor.running().note_news(&request.envelope().actor_id);
         }
-        let holds = self
-            .active
-            .is_engaged(if is_job { Kind::Jobs } else { Kind::Messages }, &request.envelope().actor_id);
+        let id = &request.envelope().actor_id;
+        let holds =
+            if is_job { self.executor.running().is_engaged(id) } else { self.messages.is_engaged(id) };
         self.context
             .caller()
             .map(|caller| Answer::of(caller, holds).encode_to_vec().into())
@@ -504,28 +455,23 @@ impl Dispatcher {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.active.is_empty()
+        self.under_way.load(Ordering::Acquire) == 0 && self.executor.running().is_empty()
     }
 
-    pub(crate) fn claimed_jobs(&self) -> Vec<Arc<Delivery>> {
-        self.active.jobs()
-    }
-
-    /// Cancels the jobs and releases them, although they still run.
-    pub(crate) fn abandon_jobs(&self) {
-        self.active.abandon_jobs();
+    pub(crate) fn claimed_jobs(&self) -> Vec<Arc<JobRun>> {
+        self.executor.running().jobs()
     }
 
     pub(crate) fn end(&self) {
         self.alarm.end();
         self.interrupt(&|_| true);
-        self.abandon_jobs();
+        self.executor.running().abandon();
     }
 
     // ---- For operators -------------------------------------------------------------------------------------------
 
     fn waiting_jobs(&self) -> usize {
-        self.rounds(Kind::Jobs).waiting() + self.places.waiting()
+        self.rounds(Kind::Jobs).waiting() + self.executor.slots().waiting()
     }
 
     /// Looks at the jobs that wait for a place. Those that come with a new view are no growth.
@@ -543,12 +489,9 @@ impl Dispatcher {
 
     /// Returns `None` unless the type is a task. A run that only waits has no slot, and is left out.
     pub(crate) fn worker_load(&self) -> Option<WorkerLoad> {
-        let (slots, jobs) = (self.context.task_slots()?, self.active.jobs());
-        let working = jobs.iter().filter(|job| {
-            job.has_begun()
-                && !job.is_given_up()
-                && job.journal().is_some_and(|journal| !journal.is_resting())
-        });
+        let (slots, jobs) = (self.context.task_slots()?, self.executor.running().jobs());
+        let working =
+            jobs.iter().filter(|job| job.has_begun() && !job.is_given_up() && !job.journal().is_resting());
         let jobs = working.map(|job| RunningTask {
             id: job.stored_job().id().to_string(),
             task: self.context.name().to_string(),
@@ -559,7 +502,7 @@ impl Dispatcher {
             slots: slots.count(),
             busy: slots.count().saturating_sub(slots.free()),
             jobs: jobs.collect(),
-            crashes: self.active.crashes().recent(),
+            crashes: self.executor.crashes().recent(),
         })
     }
 
@@ -580,13 +523,13 @@ impl Dispatcher {
 
     fn trouble_of_suspects(&self) -> Option<JobTrouble> {
         let is_recent =
-            self.context.job_policy().runs_anywhere() && self.active.suspect_waited()?.elapsed() < PATIENCE;
+            self.context.job_policy().runs_anywhere() && self.executor.suspect_waited()?.elapsed() < PATIENCE;
         is_recent.then(|| self.trouble(1, JobCause::Suspects))
     }
 
     fn trouble_of_places(&self) -> Option<JobTrouble> {
         let (count, now) = (self.waiting_jobs() as u64, Instant::now());
-        let is_stuck = self.places.full_since().is_some_and(|since| now >= since + PATIENCE);
+        let is_stuck = self.executor.slots().full_since().is_some_and(|since| now >= since + PATIENCE);
         let (_, growth) = *self.queue.lock().expect("no panic while locked");
         let cause =
             JobCause::Places { max_jobs: self.context.operations().max_jobs, is_stuck, is_task: false };
@@ -595,9 +538,10 @@ impl Dispatcher {
     }
 
     fn slow_jobs(&self) -> Option<JobTrouble> {
-        let jobs = self.active.jobs();
-        let slow =
-            jobs.iter().filter_map(|job| Some((job.stored_job(), job.journal()?.slow(job.work().method())?)));
+        let jobs = self.executor.running().jobs();
+        let slow = jobs
+            .iter()
+            .filter_map(|job| Some((job.stored_job(), job.journal().slow(job.stored_job().method())?)));
         let slow: Vec<_> = slow.collect();
         let count = slow.len() as u64;
         let (job, Slow { step, time, usual }) = slow.into_iter().max_by_key(|(_, slow)| slow.time)?;
@@ -617,7 +561,7 @@ impl Dispatcher {
     /// Returns the problem for the silo's health.
     pub(crate) fn problem(&self) -> Option<String> {
         let caller = self.context.caller()?;
-        let clash = self.clash.problem(caller, self.context.name());
+        let clash = self.executor.clash().problem(caller, self.context.name());
         Strangers::of(caller).problem().or(clash).or_else(|| self.standstill())
     }
 
@@ -632,4 +576,43 @@ impl Dispatcher {
             )
         })
     }
+}
+
+/// Waits for a while until this silo may start the actor.
+async fn has_arrived(scope: &RunScope<'_>, is_here: impl Fn() -> bool) -> bool {
+    let began = Instant::now();
+    while is_here() && began.elapsed() < HANDOVER_WAIT.0 {
+        if scope.mailboxes.has_right(&scope.actor.actor_id) {
+            return true;
+        }
+        sleep(HANDOVER_WAIT.1).await;
+    }
+    false
+}
+
+async fn end_delays(scope: &RunScope<'_>) -> Result<Next> {
+    let RunScope { context, actor, alarm, .. } = scope;
+    let next = lines::take_in_for(context, actor, &|to, wakeup| scope.wake(to, wakeup)).await?;
+    // The workers keep the times of tasks.
+    Ok(next
+        .filter(|_| !context.is_task())
+        .map_or(Next::Nothing, |due| Next::at(due, context.now(), alarm.now())))
+}
+
+/// Leaves a round to the owner of its actor.
+fn pass_on(scope: &RunScope<'_>, kind: Kind) -> Next {
+    let RunScope { context, caller, actor, .. } = scope;
+    let owner = caller.owner(&actor.actor_type, &actor.actor_id).ok().flatten();
+    if owner.is_none_or(|owner| owner == *caller.id()) {
+        // The silo may only be cut off for a moment.
+        return if context.is_serving() { scope.retry() } else { Next::Nothing };
+    }
+    let wakeup = match kind {
+        Kind::Messages => Wakeup::Messages,
+        Kind::Jobs => Wakeup::Jobs,
+        Kind::Verdicts => Wakeup::Verdicts,
+        Kind::Delays => Wakeup::Delays,
+    };
+    scope.wake(actor.clone(), wakeup);
+    Next::Nothing
 }

@@ -186,7 +186,7 @@ impl HeldJobs {
 
     async fn try_task(&mut self, id: JobId, slot: OwnedSemaphorePermit) -> Result<()> {
         if let Some((dispatcher, row)) = self.in_its_line(&id).await?
-            && dispatcher.take_task(FoundTask::Listed(row), slot).is_some()
+            && dispatcher.executor().begin_task(FoundTask::Listed(row), slot).is_some()
         {
             self.untried.push_back(id);
             sleep(BUSY_PAUSE).await;

@@ -44,7 +44,7 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
         (context.link()?, context.key(&request.envelope().actor_id), question.subject.parse().ok());
     let mut waiter = job
         .filter(|_| question.topic() == Topic::Outcome)
-        .map(|job| dispatcher.waiters().add((actor.actor_id.clone(), job)));
+        .map(|job| dispatcher.executor().waiters().add((actor.actor_id.clone(), job)));
     let caller = context.caller().ok_or_else(silo_ended)?;
     let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, dispatcher.work());
     let mut answer = match &waiter {

@@ -3,9 +3,10 @@
 //!
 //! A commit puts a message into a queue of its *receiver*, whose commit removes it. So it takes effect once, without
 //! acknowledgements. The sender's silo then sends a [`wakeup`] to the receiver's, whose [`dispatcher`] reads the actor's queues and
-//! gives each message a run. Jobs take the same way, with a row each. What comes from outside of actors comes in through [`intake`](messages::intake).
+//! gives each message a run. What comes from outside of actors comes in through [`intake`](messages::intake).
 //!
-//! A task is a job that its owner does not run. Any silo's [worker](tasks::worker) claims it from the store, and the owner does all else for it.
+//! A job is a row, which the [`executor`] claims and runs. The dispatcher hands it the jobs of the silo's actors, and the
+//! [worker](tasks::worker) hands it tasks. The owner of a task's id only does what needs no slot.
 //!
 //! The [`scanner`] of each silo looks through a share of the store for what has become due, or what a crash has left. It wakes the
 //! dispatchers of queues and jobs, and sends notices of [`reminders`], each of which runs in its actor's turn.
@@ -13,6 +14,7 @@
 pub(crate) mod actors;
 pub(crate) mod controls;
 pub(crate) mod dispatcher;
+pub(crate) mod executor;
 mod growth;
 pub(crate) mod handles;
 pub(crate) mod held_jobs;

@@ -210,7 +210,7 @@ impl Receivers {
         Self { queues, of_jobs }
     }
 
-    pub(super) fn remove(&mut self, actor: &ActorKey, wakeup: &Wakeup) {
+    pub(crate) fn remove(&mut self, actor: &ActorKey, wakeup: &Wakeup) {
         self.of_jobs.retain(|(to, other)| (to, other) != (actor, wakeup));
     }
 

@@ -71,8 +71,10 @@ impl<H: Host> ActorType<H> {
     fn with(name: Text, mut options: Options, operations: OperationOptions, host: H) -> Self {
         options.clamp_durations();
         let (metrics, health) = (TypeMetrics::default(), Arc::<StoreHealth>::default());
-        let committer =
-            options.store.as_ref().map(|store| Committer::new(store, metrics.store(), health.clone()));
+        // The ending of one task and the claim of the next share a batch, whatever their names.
+        let lanes = operations.task_slots.as_ref().map(TaskSlots::lanes).unwrap_or_default();
+        let committer = |store| Committer::with_lanes(store, metrics.store(), health.clone(), lanes);
+        let committer = options.store.as_ref().map(committer);
         let measured = |store| -> Arc<dyn Store> {
             Arc::new(MeasuredStore::new(store, metrics.store(), health.clone()))
         };
@@ -291,7 +293,7 @@ impl<H: Host> Handler for ActorType<H> {
             dispatcher.claimed_jobs().iter().for_each(|job| job.note_stop());
         }
         if limit.is_none() {
-            dispatcher.lift_limit_of_steps();
+            dispatcher.executor().running().lift_limit_of_steps();
         }
         let caller = context.caller().filter(|caller| worker::is_first(dispatcher, caller)).cloned();
         Box::pin(async move {
@@ -314,8 +316,8 @@ impl<H: Host> Handler for ActorType<H> {
             };
             // Once the last silo has left its rings, the calls of its running steps find nobody.
             let steps_end = async {
-                let _ = timeout_at(deadline, dispatcher.end_steps()).await;
-                dispatcher.outwait_steps().await;
+                let _ = timeout_at(deadline, dispatcher.executor().running().close()).await;
+                dispatcher.executor().running().outwait_steps().await;
             };
             tokio::select! {
                 biased;
@@ -333,7 +335,7 @@ impl<H: Host> Handler for ActorType<H> {
         let directory = self.0.clone();
         Box::pin(async move {
             let dispatcher = directory.runner().dispatcher();
-            directory.leave(deadline, dispatcher.outwait_steps()).await;
+            directory.leave(deadline, dispatcher.executor().running().outwait_steps()).await;
         })
     }
 }
@@ -407,7 +409,8 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
                 let lost = hosted.host().task_threads().map(|threads| threads.lost(this.context().name()));
                 let jobs = hosted.dispatcher().claimed_jobs().into_iter().filter(|job| !job.is_given_up());
                 let mut running = lost.unwrap_or_default();
-                running.extend(jobs.map(|job| (job.work().actor().actor_id.clone(), job.code().clone())));
+                running
+                    .extend(jobs.map(|job| (job.stored_job().actor().actor_id.clone(), job.code().clone())));
                 hangs.check(this.context(), running, hosted.host().insight()).await;
             }
             let is_late = hosted.host().late_claims().is_some_and(LateClaims::are_problem);

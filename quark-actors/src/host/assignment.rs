@@ -25,16 +25,16 @@ use super::task_threads::Occupant;
 use super::task_threads::TaskThreads;
 use crate::engine::actors::directory::{ActorOf, Cx};
 use crate::engine::actors::interleave::{InterleavedRun, RemoteTurn, TurnHold, TurnRequest};
+use crate::engine::executor::task_log::TaskLog;
 use crate::engine::inspect::Insight;
 use crate::engine::reminders::run::ReminderRun;
-use crate::engine::runs::task_log::TaskLog;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::settings::{OperationOptions, SILENCE_TIMEOUT};
 use crate::persist::turn_changes::{Then, TurnChanges};
-use crate::rules::actors::{Answer, Assignment, Duty, EndReason, Failure, Report, Success};
+use crate::rules::actors::{Answer, Assignment, Duty, EndReason, Failure, Report, Success, WITHOUT_ACTOR};
 use crate::rules::runs::keys::KeyedAttempt;
-use crate::rules::runs::{Delivery, Ending, Event, Operation, Purpose, Run};
+use crate::rules::runs::{Delivery, Ending, Event, JobRun, Operation, Purpose, Run};
 use crate::storage::queues::MessageId;
 use crate::values::letter::Letter;
 use crate::values::reminder::DueCall;
@@ -81,8 +81,8 @@ pub trait Host: Sized + Send + Sync + 'static {
         OperationOptions::default()
     }
 
-    /// Returns an object that needs no code for its start and its end, if the type has such. The host then gets neither. Not a stable
-    /// interface.
+    /// For the type of a task, returns an object that needs no code for its start and its end. The host then gets neither, and the task
+    /// runs without an actor. Not a stable interface.
     #[doc(hidden)]
     fn blank_object(&self) -> Option<Self::Object> {
         None
@@ -176,7 +176,7 @@ impl<H: Host> HostAssignment<H> {
         let (work, role, scope) = match duty {
             Duty::Start(scope) => (Work::Start, Role::Plain, Some(*scope)),
             Duty::End(reason) => (Work::End(reason), Role::Plain, hook()),
-            Duty::Turn(request, Purpose::Stored(message)) => {
+            Duty::Turn(request, Purpose::Message(message)) => {
                 (Work::Turn(request), Role::Message(message), None)
             }
             Duty::Turn(request, _) => (Work::Turn(request), Role::Plain, None),
@@ -365,7 +365,7 @@ impl<H: Host> HostAssignment<H> {
     /// `INVALID_ARGUMENT` for any other assignment.
     pub fn steps(&self) -> Result<Steps> {
         let run = self.interleaved_run().filter(|_| self.is_interleaved());
-        run.and_then(|run| Steps::of(run.job()?, run.clone())).ok_or_else(|| {
+        run.and_then(|run| Some(Steps::of(run.job()?, run.clone()))).ok_or_else(|| {
             let what = if self.job().is_some() { "not within a turn" } else { "and this method is none" };
             Error::new(ErrorKind::InvalidArgument, format!("steps and waits work only in a job, {what}"))
         })
@@ -381,11 +381,11 @@ impl<H: Host> HostAssignment<H> {
     #[doc(hidden)]
     #[must_use]
     pub fn given_never(&self) -> Option<Vec<String>> {
-        Some(self.job()?.work().body().terms.as_ref()?.retry.as_ref()?.never.clone())
+        Some(self.job()?.stored_job().body().terms.as_ref()?.retry.as_ref()?.never.clone())
     }
 
     /// Returns the job that this assignment is, or whose turn it is.
-    pub(super) fn job(&self) -> Option<&Arc<Delivery>> {
+    pub(super) fn job(&self) -> Option<&Arc<JobRun>> {
         self.interleaved_run()?.job()
     }
 
@@ -676,7 +676,7 @@ impl<H: Host> HostAssignment<H> {
         self.hand_in(job, success, answer)
     }
 
-    fn hand_in(&self, job: Option<Arc<Delivery>>, mut success: Success, answer: Answer) -> Option<Self> {
+    fn hand_in(&self, job: Option<Arc<JobRun>>, mut success: Success, answer: Answer) -> Option<Self> {
         let answer = guarded(job, &mut success.changes, answer);
         self.tell(|actor, cx| actor.done(cx, self.number, success, answer))
     }
@@ -845,6 +845,10 @@ impl<H: Host> HostAssignment<H> {
 
     fn end_interleaved(&self, run: &Arc<InterleavedRun<Hosted<H>>>) -> Option<Self> {
         self.slot.runner().interleaved().remove(run);
+        if run.origin() == WITHOUT_ACTOR {
+            let of_turns = run.has_asked().then(|| self.slot.directory().find(self.slot.id()))??;
+            return of_turns.apply(|actor, _| actor.retire()).1.finish(&of_turns);
+        }
         self.tell(|actor, cx| {
             actor.interleaved_ended(cx, run.origin());
             if self.slot.context().is_task() {

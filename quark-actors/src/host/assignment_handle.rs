@@ -12,7 +12,7 @@ use super::step::Step;
 use crate::persist::turn_changes::{Then, TurnChanges};
 use crate::persist::type_context::silo_ended;
 use crate::rules::actors::{Answer, Success};
-use crate::rules::runs::Delivery;
+use crate::rules::runs::JobRun;
 use crate::rules::runs::code::Fate;
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::transactions::Transaction;
@@ -24,7 +24,7 @@ pub(super) struct AssignmentHandle {
     target: Arc<dyn SaveTarget>,
     number: u64,
     /// The job that takes this turn.
-    job: Option<Arc<Delivery>>,
+    job: Option<Arc<JobRun>>,
     has_atomic_tasks: bool,
 }
 
@@ -32,7 +32,7 @@ impl AssignmentHandle {
     pub(super) fn new(
         target: Arc<dyn SaveTarget>,
         number: u64,
-        job: Option<Arc<Delivery>>,
+        job: Option<Arc<JobRun>>,
         has_atomic_tasks: bool,
     ) -> Self {
         Self { target, number, job, has_atomic_tasks }
@@ -181,7 +181,7 @@ impl AssignmentHandle {
     }
 }
 
-fn check_atomic_value(job: &Delivery, step: Option<&Step>) -> Result<()> {
+fn check_atomic_value(job: &JobRun, step: Option<&Step>) -> Result<()> {
     match step {
         Some(step) => step.check_atomic_value(),
         None if job.ended_code().fate() == Fate::Kept => Ok(()),
@@ -193,7 +193,7 @@ fn check_atomic_value(job: &Delivery, step: Option<&Step>) -> Result<()> {
 }
 
 /// Makes the commit of a turn depend on the claim of its job, if it has one. Returns the answer to use in place of `answer`.
-pub(super) fn guarded(job: Option<Arc<Delivery>>, changes: &mut TurnChanges, answer: Answer) -> Answer {
+pub(super) fn guarded(job: Option<Arc<JobRun>>, changes: &mut TurnChanges, answer: Answer) -> Answer {
     let Some(job) = job else { return answer };
     let decided = job.guard(changes);
     Box::new(move |stored| {

@@ -2,14 +2,14 @@
 
 use std::sync::{Arc, Weak};
 
-use crate::rules::runs::Delivery;
+use crate::rules::runs::JobRun;
 
 /// Answers for one run of a job. It keeps nothing of the job in memory.
 #[derive(Clone)]
-pub struct Cancellation(Weak<Delivery>);
+pub struct Cancellation(Weak<JobRun>);
 
 impl Cancellation {
-    pub(super) fn of(job: &Arc<Delivery>) -> Self {
+    pub(super) fn of(job: &Arc<JobRun>) -> Self {
         Self(Arc::downgrade(job))
     }
 

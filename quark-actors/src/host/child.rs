@@ -7,7 +7,7 @@ use quark_core::{Error, ErrorKind, Result};
 use super::step_plan::StepPlan;
 use crate::persist::type_context::silo_ended;
 use crate::rules::jobs::{JobId, StoredJob};
-use crate::rules::runs::Delivery;
+use crate::rules::runs::JobRun;
 use crate::rules::workflows::{Entry, StepPath};
 use crate::storage::commit::RowChange;
 use crate::storage::queues::Queue;
@@ -24,14 +24,14 @@ const MAX_DEPTH: usize = 100;
 ///
 /// # Errors
 /// `REENTRANT` if it would wait behind the job or one of its ancestors; those of [`Letter::seal`].
-pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> Result<OutgoingMessage> {
+pub(super) fn child_of(job: &JobRun, mut letter: Letter, plan: &StepPlan) -> Result<OutgoingMessage> {
     if plan.retry.as_ref().is_some_and(|retry| retry.stored().is_none()) {
         let problem =
             "is a child, which cannot be given a function as `never`; give that policy to the job itself";
         return Err(Error::invalid("step", &plan.name, problem));
     }
-    let priority = job.work().body().priority();
-    letter = letter.inheriting(job.work().body());
+    let priority = job.stored_job().body().priority();
+    letter = letter.inheriting(job.stored_job().body());
     if priority != 0 || plan.retry.is_some() || plan.timeout.is_some() {
         letter = letter.with_terms(|terms| {
             terms.priority.get_or_insert(priority.into());
@@ -47,10 +47,10 @@ pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> R
         ));
     }
     // The job of an actor only keeps the key for its own children.
-    if let Some(key) = job.work().body().terms.as_ref().and_then(|terms| terms.fairness_key.as_ref()) {
+    if let Some(key) = job.stored_job().body().terms.as_ref().and_then(|terms| terms.fairness_key.as_ref()) {
         child.body.terms.get_or_insert_default().fairness_key.get_or_insert_with(|| key.clone());
     }
-    let own = job.work().body().parent.as_ref();
+    let own = job.stored_job().body().parent.as_ref();
     let ancestors: Vec<_> =
         own.into_iter().flat_map(|own| own.ancestors.iter().chain([&own.job])).cloned().collect();
     let demands = plan.limit.iter().flat_map(Limit::demands);
@@ -79,7 +79,7 @@ pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> R
 
 /// Returns the entry of the step that starts a child, and the changes that do.
 pub(super) fn started(
-    job: &Delivery,
+    job: &JobRun,
     path: &StepPath,
     mut child: OutgoingMessage,
     has_undo: bool,
@@ -87,7 +87,7 @@ pub(super) fn started(
     child.body.parent.iter_mut().for_each(|parent| path.as_str().clone_into(&mut parent.path));
     let id = JobId::new(child.to(), job.stored_job().journal().child_id(path));
     let entry = Entry::of_beginning(path, has_undo, id.to_string());
-    let sender = Queue::of(job.work().actor());
+    let sender = Queue::of(job.stored_job().actor());
     if child.body.is_task() {
         return (entry, vec![child.body.requested(&id, sender)]);
     }

@@ -9,13 +9,13 @@ use quark_core::{Error, Result};
 
 use crate::rules::jobs::Reported;
 use crate::rules::runs::code::StopReason;
-use crate::rules::runs::{Delivery, Event, Interruption, State};
+use crate::rules::runs::{Event, Interruption, JobRun, State};
 
 /// One run of a job. Not a stable interface.
-pub struct CurrentJob(Arc<Delivery>);
+pub struct CurrentJob(Arc<JobRun>);
 
 impl CurrentJob {
-    pub(super) fn of(job: &Arc<Delivery>) -> Self {
+    pub(super) fn of(job: &Arc<JobRun>) -> Self {
         Self(job.clone())
     }
 
@@ -57,9 +57,8 @@ impl CurrentJob {
     pub fn report(&self, json: impl Into<Bytes>) -> Result<()> {
         let json = json.into();
         Self::check_progress(&json)?;
-        if let Some(journal) = self.0.journal() {
-            self.0.reports().set_progress(json, journal.replay_position());
-        }
+        self.0.reports().set_progress(json, self.0.journal().replay_position());
+        self.0.journal().stir();
         Ok(())
     }
 

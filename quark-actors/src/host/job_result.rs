@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quark_core::{Error, Result};
 
-use crate::rules::runs::Delivery;
+use crate::rules::runs::JobRun;
 
 /// Takes the result of one run of a job, before its assignment is completed.
 #[derive(Clone)]
-pub struct JobResult(Arc<Delivery>);
+pub struct JobResult(Arc<JobRun>);
 
 impl JobResult {
-    pub(super) fn of(job: Arc<Delivery>) -> Self {
+    pub(super) fn of(job: Arc<JobRun>) -> Self {
         Self(job)
     }
 

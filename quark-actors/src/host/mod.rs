@@ -63,9 +63,9 @@ pub use crate::base::cron::Cron;
 pub use crate::engine::actors::following::{Follower, Start, StateListing};
 pub use crate::engine::actors::simulated_network::SimulatedNetwork;
 #[doc(hidden)]
-pub use crate::engine::inspect::{Blocker, Insight, Stack};
+pub use crate::engine::executor::task_log::follow_tasks;
 #[doc(hidden)]
-pub use crate::engine::runs::task_log::follow_tasks;
+pub use crate::engine::inspect::{Blocker, Insight, Stack};
 #[doc(hidden)]
 pub use crate::engine::tasks::{last_runs::is_committing, worker::running_tasks};
 pub use crate::persist::StoredState;

@@ -16,14 +16,13 @@ use crate::engine::actors::following::Feeds;
 use crate::engine::actors::interleave::{InterleavedRuns, Interleaves, RemoteTurns, TurnRequest, gone_error};
 use crate::engine::actors::key_reader::KeyReader;
 use crate::engine::dispatcher::Dispatcher;
+use crate::engine::executor::task_log::TaskLog;
 use crate::engine::inspect::Reports;
-use crate::engine::runs::task_log::TaskLog;
 use crate::persist::Draft;
 use crate::persist::turn_changes::TurnChanges;
 use crate::persist::type_context::TypeContext;
-use crate::rules::actors::{Assignment, Duty, Entry, RareAction, Report};
-use crate::rules::runs::code::StopReason;
-use crate::rules::runs::{Event, Purpose, RunRecorder};
+use crate::rules::actors::{Assignment, Duty, Entry, RareAction, Report, WITHOUT_ACTOR};
+use crate::rules::runs::{Event, Purpose};
 use crate::storage::commit::Outcome;
 
 /// A host, with the parts of Quark that work for its type.
@@ -116,12 +115,7 @@ impl<H: Host> Runner for Hosted<H> {
             Duty::Turn(_, Purpose::RemoteTurn) => {
                 context.spawn(lending::lend(HostAssignment::new(slot.clone(), assignment)));
             }
-            Duty::Interleaved(_, purpose) => {
-                if slot.runner().host.late_claims().is_some() {
-                    purpose.delivery().inspect(|delivery| delivery.report(Event::HostWaits));
-                }
-                HostAssignment::new(slot.clone(), assignment).run();
-            }
+            Duty::Interleaved(..) => HostAssignment::new(slot.clone(), assignment).run(),
             Duty::Granted { ticket, is_loan } => {
                 let allowed = match ticket.method.run().job() {
                     _ if *is_loan && !H::TAKES_LOANS => Err(gone_error(slot)),
@@ -158,6 +152,21 @@ impl<H: Host> Runner for Hosted<H> {
         assignment.run();
     }
 
+    fn object_of_task(&self) -> Option<Object<Self>> {
+        self.host.blank_object().map(Arc::new)
+    }
+
+    fn run_task(slot: HostSlot<H>, object: Object<Self>, mut request: Request, purpose: Purpose) {
+        host::set_turn(&mut request, 0);
+        if take_up(&mut request, &purpose) {
+            if slot.runner().host.late_claims().is_some() {
+                purpose.job().inspect(|job| job.report(Event::HostWaits));
+            }
+            let (duty, object) = (Duty::Interleaved(request, purpose), Some(object));
+            HostAssignment::new(slot, Assignment { number: WITHOUT_ACTOR, duty, object, state: None }).run();
+        }
+    }
+
     fn perform(slot: &HostSlot<H>, action: RareAction<Object<Self>, TurnRequest<Self>>) {
         let (this, context) = (slot.runner(), slot.context());
         match action {
@@ -173,7 +182,7 @@ impl<H: Host> Runner for Hosted<H> {
             }),
             RareAction::GiveBack(entries) => entries.into_iter().for_each(|entry| match entry {
                 Entry::Request(request, purpose) => {
-                    purpose.delivery().inspect(|delivery| delivery.cancel(StopReason::Left));
+                    purpose.give_back();
                     request.give_back();
                 }
                 Entry::Ticket(ticket) => this.remote_turns.ask(*ticket),
@@ -256,7 +265,7 @@ impl<H: Host> Runner for Hosted<H> {
             .iter()
             .filter_map(|job| TaskLog::of(job))
             .for_each(|log| log.cut_off());
-        self.dispatcher.abandon_jobs();
+        self.dispatcher.executor().running().abandon();
     }
 }
 
@@ -276,8 +285,7 @@ impl<H: Host> Interleaves for Hosted<H> {
 
 /// Starts a request, and takes its key from behind its encoding. Returns false if it is no longer wanted.
 fn take_up(request: &mut Request, purpose: &Purpose) -> bool {
-    purpose.delivery().inspect(|delivery| RunRecorder::install(delivery, request));
-    if purpose.delivery().is_some_and(|delivery| !delivery.begin(request)) {
+    if !purpose.begin(request) {
         host::withdraw(request);
         return false;
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::rules::jobs::JobId;
-use crate::rules::runs::Delivery;
+use crate::rules::runs::JobRun;
 use crate::values::letter::Letter;
 use crate::values::start_options::{StartOptions, Terms};
 
@@ -13,10 +13,10 @@ tokio::task_local! {
 
 /// The run of a job, as the one that starts others.
 #[derive(Clone)]
-pub struct Starter(Arc<Delivery>);
+pub struct Starter(Arc<JobRun>);
 
 impl Starter {
-    pub(super) fn of(job: &Arc<Delivery>) -> Self {
+    pub(super) fn of(job: &Arc<JobRun>) -> Self {
         Self(job.clone())
     }
 
@@ -46,13 +46,13 @@ impl Starter {
     }
 
     fn terms(&self) -> Option<&Terms> {
-        self.0.work().body().terms.as_deref()
+        self.0.stored_job().body().terms.as_deref()
     }
 
     /// Records that the job's code has started a job, or does so if its transaction commits.
     pub fn note(&self, started: &JobId) {
-        if let Some(journal) = self.0.journal().filter(|_| self.0.context().is_task()) {
-            journal.succession().note_start(self.0.stored_job().id(), started);
+        if self.0.context().is_task() {
+            self.0.journal().succession().note_start(self.0.stored_job().id(), started);
         }
     }
 }

@@ -31,7 +31,7 @@ use crate::base::haste;
 use crate::persist::StoredState;
 use crate::persist::turn_changes::TurnChanges;
 use crate::rules::runs::code::{CodeKind, Lateness, StepCode};
-use crate::rules::runs::{Delivery, History, Operation, Run, digest};
+use crate::rules::runs::{History, JobRun, Operation, Run, digest};
 use crate::rules::workflows::{
     Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, InRace, Journal, LOOK, MAX_UNSTORED,
     Mark, StepPath,
@@ -387,7 +387,7 @@ impl Step {
     /// Adds the step's result to the changes of a turn of `job`, if that result is kept.
     pub(super) fn store_with(
         &self,
-        job: Option<&Arc<Delivery>>,
+        job: Option<&Arc<JobRun>>,
         turn: u64,
         changes: &mut TurnChanges,
         result: Bytes,
@@ -427,7 +427,7 @@ impl Drop for Step {
 }
 
 impl Shared {
-    fn job(&self) -> &Arc<Delivery> {
+    fn job(&self) -> &Arc<JobRun> {
         self.steps.job()
     }
 

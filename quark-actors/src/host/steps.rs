@@ -13,12 +13,12 @@ use super::starter::Starter;
 use super::step_plan::{StepKind, StepPlan};
 use super::task_threads::Occupant;
 use crate::engine::actors::interleave::{InterleavedRun, Interleaves};
+use crate::engine::executor::journal_store::JournalStore;
 use crate::engine::limits::keeper;
-use crate::engine::runs::journal_store::JournalStore;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
-use crate::rules::runs::{Delivery, Halt, recall};
+use crate::rules::runs::{Halt, JobRun, recall};
 use crate::rules::workflows::{Activity, Journal, Level, StepPath, Witness};
 use crate::values::letter::{Letter, OutgoingMessage};
 
@@ -51,8 +51,8 @@ pub struct Steps {
 }
 
 impl Steps {
-    pub(super) fn of(job: &Arc<Delivery>, actor: Arc<dyn JobActor>) -> Option<Self> {
-        Some(Self { store: JournalStore::of(job)?, actor, level: Level::default() })
+    pub(super) fn of(job: &Arc<JobRun>, actor: Arc<dyn JobActor>) -> Self {
+        Self { store: JournalStore::of(job), actor, level: Level::default() }
     }
 
     /// Enters a step in the journal. Returns its number, its path, and the message that starts its child.
@@ -246,7 +246,7 @@ impl Steps {
 
     /// Returns the job's code as something that needs a thread.
     pub(crate) fn occupant(&self) -> Occupant {
-        let actor = self.job().work().actor();
+        let actor = self.job().stored_job().actor();
         Occupant::new(actor.actor_type.clone(), actor.actor_id.clone(), self.job())
     }
 
@@ -270,8 +270,8 @@ impl Steps {
     }
 
     pub(super) fn seal_undo(&self, letter: Letter) -> Result<OutgoingMessage> {
-        let (context, actor) = (self.job().context(), self.job().work().actor());
-        let letter = letter.inheriting(self.job().work().body());
+        let (context, actor) = (self.job().context(), self.job().stored_job().actor());
+        let letter = letter.inheriting(self.job().stored_job().body());
         let undo = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
         if let Some(terms) = undo.body.terms.as_ref().filter(|terms| terms.has_expiry()) {
             return Err(terms.refusal_of_expires("a compensation must run however late, so it cannot expire"));
@@ -290,7 +290,7 @@ impl Steps {
         self.level
     }
 
-    pub(crate) fn job(&self) -> &Arc<Delivery> {
+    pub(crate) fn job(&self) -> &Arc<JobRun> {
         self.store.job()
     }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use quark_core::Text;
 
 use crate::rules::runs::code::JobCode;
-use crate::rules::runs::{Delivery, Run};
+use crate::rules::runs::{JobRun, Run};
 
 /// The threads that all tasks of a silo share. Not a stable interface.
 #[derive(Clone)]
@@ -30,13 +30,13 @@ struct Busy {
 pub struct Occupant {
     task: Text,
     id: Text,
-    run: Weak<Delivery>,
+    run: Weak<JobRun>,
     code: Arc<JobCode>,
     _call: Option<Arc<()>>,
 }
 
 impl Occupant {
-    pub(super) fn new(task: Text, id: Text, run: &Arc<Delivery>) -> Self {
+    pub(super) fn new(task: Text, id: Text, run: &Arc<JobRun>) -> Self {
         Self { task, id, run: Arc::downgrade(run), code: run.code().clone(), _call: None }
     }
 

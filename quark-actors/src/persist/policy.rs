@@ -22,7 +22,6 @@ pub(crate) struct Policy {
     pub(crate) max_state: usize,
     pub(crate) has_store: bool,
     pub(crate) has_reminders: bool,
-    pub(crate) is_task: bool,
     pub(crate) save_every: Option<Duration>,
     pub(crate) signature: Signature,
 }

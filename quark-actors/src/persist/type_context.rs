@@ -94,7 +94,6 @@ impl TypeContext {
             default_state: options.default_state.clone(),
             max_state,
             has_store: options.store.is_some(),
-            is_task: operations.task_slots.is_some(),
             has_reminders: options.store.as_ref().is_some_and(|store| store.reminders().is_some()),
             save_every: options.save_every.filter(|_| options.store.is_some()),
             signature: Signature::random(),

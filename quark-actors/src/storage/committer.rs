@@ -52,17 +52,29 @@ struct Shared {
     system: &'static str,
     /// `None` if the store knows no expiry.
     clock: Option<Arc<StoreClock>>,
-    /// The lanes that have a batch under way.
-    lanes: Mutex<BTreeMap<u64, Lane>>,
+    lanes: Lanes,
     durations: Arc<Durations>,
     health: Arc<StoreHealth>,
 }
+
+/// The lanes that have a batch under way. Committers of one store that have clones of it share their batches.
+#[derive(Clone, Default)]
+pub(crate) struct Lanes(Arc<Mutex<BTreeMap<u64, Lane>>>);
 
 type Lane = Batches<Commit, Result<Outcome>>;
 type Answer = oneshot::Sender<Result<Outcome>>;
 
 impl Committer {
     pub(crate) fn new(store: &Arc<dyn Store>, durations: Arc<Durations>, health: Arc<StoreHealth>) -> Self {
+        Self::with_lanes(store, durations, health, Lanes::default())
+    }
+
+    pub(crate) fn with_lanes(
+        store: &Arc<dyn Store>,
+        durations: Arc<Durations>,
+        health: Arc<StoreHealth>,
+        lanes: Lanes,
+    ) -> Self {
         let native = store.commits();
         let clock = native.as_ref().map(|_| StoreClock {
             store: store.clone(),
@@ -76,7 +88,7 @@ impl Committer {
             system: store.system(),
             store: native.unwrap_or_else(|| Arc::new(Adapter::new(store.clone()))),
             clock: clock.map(Arc::new),
-            lanes: Mutex::default(),
+            lanes,
             durations,
             health,
         }))
@@ -216,6 +228,9 @@ impl Committer {
             {
                 this.doubt_clock();
             }
+            if outcome.as_ref().is_ok_and(Outcome::is_stored) {
+                this.health.report_write();
+            }
             outcome
         }
     }
@@ -353,7 +368,6 @@ impl Shared {
             self.doubt_clock();
         }
         if results.iter().any(|result| result.as_ref().is_ok_and(Outcome::is_stored)) {
-            self.health.report_write();
             self.send_hints(hints);
         }
         results
@@ -375,7 +389,7 @@ impl Shared {
     }
 
     fn lanes(&self) -> MutexGuard<'_, BTreeMap<u64, Lane>> {
-        self.lanes.lock().expect("no panic while locked")
+        self.lanes.0.lock().expect("no panic while locked")
     }
 }
 

@@ -72,7 +72,7 @@ pub use self::check::check_store;
 use self::commit::CommitStore;
 #[doc(hidden)]
 pub use self::committer::commit_all;
-pub(crate) use self::committer::{Committer, no_items, no_transactions};
+pub(crate) use self::committer::{Committer, Lanes, no_items, no_transactions};
 #[doc(hidden)]
 pub use self::forwarding::forward;
 use self::identity::{KnownId, check_format, new_store_id};

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::base::clock::{Alarm, Clock, Poller};
-use crate::storage::PARTITIONS;
+use crate::storage::{Lanes, PARTITIONS};
 
 /// Up to so many names, a task without work is looked at as often as any other.
 const FEW_NAMES: usize = 128;
@@ -28,6 +28,7 @@ struct Shared {
     free: Arc<Semaphore>,
     clock: Clock,
     alarm: Arc<Alarm>,
+    lanes: Lanes,
     /// The partitions that are known to have changed since the worker has last read.
     changed: Mutex<BTreeSet<u16>>,
     /// Among many names, those that the silo has told of since then.
@@ -59,6 +60,7 @@ impl TaskSlots {
             free,
             clock: clock.clone(),
             alarm,
+            lanes: Lanes::default(),
             changed,
             news,
             names,
@@ -84,6 +86,11 @@ impl TaskSlots {
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.count
+    }
+
+    /// Returns the batches in which the tasks go to the store.
+    pub(crate) fn lanes(&self) -> Lanes {
+        self.0.lanes.clone()
     }
 
     pub(crate) fn semaphore(&self) -> Arc<Semaphore> {

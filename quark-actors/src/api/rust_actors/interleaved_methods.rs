@@ -219,7 +219,7 @@ pub(super) async fn run_interleaved<A: Actor>(
     let (cancel, cancelled) = oneshot::channel();
     let cancelled_error = || Error::new(ErrorKind::Cancelled, "the job was cancelled");
     if is_job {
-        of_job.iter().for_each(|steps| steps.job().prefer_errors());
+        of_job.iter().for_each(|steps| steps.job().code().interrupter().prefer_errors());
         // Its future is dropped only at an await, and it may make a call before that.
         let stop_calls = quark_core::host::call_stopper(&request);
         assignment.on_cancel(move || {

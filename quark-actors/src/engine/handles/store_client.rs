@@ -16,7 +16,7 @@ use crate::engine::jobs::start_writer::{KeyWas, StartWriter};
 use crate::engine::jobs::{endings, lines, signals};
 use crate::engine::messages::intake;
 use crate::engine::reminders::task_schedules::{self, TaskSchedule};
-use crate::engine::runs::journal_store::STORE_PAUSES;
+use crate::engine::runs::scope::STORE_PAUSES;
 use crate::engine::scanner;
 use crate::engine::wakeup::Wakeup;
 use crate::persist::StoreLink;

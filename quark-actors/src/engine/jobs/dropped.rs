@@ -14,7 +14,7 @@ use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
 use crate::persist::{Pages, StoreLink};
 use crate::rules::jobs::{JobId, StoredJob, is_remembered, verdicts};
-use crate::rules::runs::{Delivery, QueuedMessage};
+use crate::rules::runs::{JobRun, QueuedMessage};
 use crate::rules::workflows::Dismissal;
 use crate::storage::ActorKey;
 use crate::storage::commit::{Condition, Outcome, RowChange};
@@ -39,7 +39,7 @@ impl Dropped {
     pub(crate) async fn complete(
         context: &TypeContext,
         actor: &ActorKey,
-        running: Option<&Delivery>,
+        running: Option<&JobRun>,
         deletes: bool,
         rows: &mut Rows,
     ) -> Result<Self> {
@@ -53,7 +53,7 @@ impl Dropped {
         }
         for job in reads::open_rows(link, actor).await? {
             // Its first step with an undo may be on the way to the store.
-            let run = running.filter(|run| run.work().id() == job.id.message());
+            let run = running.filter(|run| *run.stored_job().id() == job.id);
             let has_undos =
                 job.state.has_undos || run.is_some_and(|run| run.read(|run| run.history().has_undos));
             if rows.ends_job(job.id.message()) {

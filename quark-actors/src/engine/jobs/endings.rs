@@ -1,32 +1,13 @@
-//! Ends a job that has a verdict without a run, and the loop of a job that is cancelled.
+//! What a handle or an operator ends itself, because no worker may be there to: a task that has not begun, and the loop of a job.
 
 use quark_core::Result;
 
-use super::{expiries, lines, reads, retention, signals};
+use super::completer::Completer;
+use super::{expiries, lines, reads, retention};
 use crate::engine::wakeup::Wake;
 use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
-use crate::persist::type_context::TypeContext;
-use crate::rules::jobs::{JobEnd, JobId, JobRecord, StoredJob};
-
-/// Returns the rows that end a job with a verdict without a run, and what those get who wait for it; `None` if it has no verdict.
-pub(crate) async fn ending(
-    context: &TypeContext,
-    job: &StoredJob,
-    wake: Wake<'_>,
-) -> Result<Option<(Rows, Option<JobRecord>)>> {
-    let link = context.link()?;
-    // A job is kept by the store's clock, which a new silo may not have read yet.
-    link.now().await?;
-    Box::pin(signals::take_in(link, Some(job.actor()), wake)).await?;
-    let entries = &reads::entries(link, job.id()).await?;
-    Ok(entries.verdict().map(|verdict| {
-        let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
-        let end =
-            JobEnd { context, job, history, entries, outcome, dismissal, news: None, has_successor: false };
-        (end.rows(""), end.record())
-    }))
-}
+use crate::rules::jobs::{JobId, StoredJob};
 
 /// Returns a job as its handle is to see it. No worker may be there to end a task that has expired.
 pub(crate) async fn unless_expired(
@@ -77,10 +58,5 @@ pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) 
     let needs_no_run = |job: &StoredJob| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row());
     let Some(job) = reads::load(link, id).await?.filter(needs_no_run) else { return Ok(()) };
     let context = retention::stand_in(link, &id.actor().actor_type).await?;
-    if let Some((rows, record)) = ending(&context, &job, wake).await?
-        && lines::commit(link, id.actor(), rows, None, wake).await?
-    {
-        record.inspect(JobRecord::warn_of_unread_signals);
-    }
-    Ok(())
+    Completer::new(&context, wake, None).end_with_verdict(&job).await
 }

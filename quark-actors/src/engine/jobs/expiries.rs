@@ -12,50 +12,19 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join_all;
 use quark_core::{Caller, Result, Text};
 
-use super::{lines, reads, retention};
+use super::completer::Completer;
+use super::{reads, retention};
 use crate::base::clock::{Alarm, Poller};
 use crate::engine::wakeup::{Wake, Wakeup};
 use crate::persist::StoreLink;
-use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
-use crate::rules::jobs::{JobEnd, JobRecord, Phase, StoredJob};
-use crate::rules::workflows::Entries;
-use crate::storage::jobs::{ExpiringJob, JobRow};
+use crate::rules::jobs::StoredJob;
+use crate::storage::jobs::ExpiringJob;
 
 /// The number of tasks that the scanner reads, and ends, at a time.
 const PAGE: usize = 256;
 /// The least time between two reads of the index, so that tasks which expire one after another share a read.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// The commit that ends a task which has expired.
-pub(crate) struct ExpiredEnd {
-    pub(crate) rows: Rows,
-    /// What those get who wait for the task.
-    pub(crate) record: Option<JobRecord>,
-}
-
-impl ExpiredEnd {
-    /// Returns `None` if the task has not expired.
-    pub(crate) async fn of(context: &TypeContext, job: &StoredJob) -> Result<Option<Self>> {
-        let link = context.link()?;
-        let Some(verdict) = job.expiry_verdict(link.now().await?.shown) else { return Ok(None) };
-        let JobRow { news, state, .. } = job.row();
-        let entries = &match *news > 0 || state.was_claimed {
-            true => reads::entries(link, job.id()).await?,
-            false => Entries::default(),
-        };
-        let (history, outcome, news) = (job.history(), &Err(verdict), Some(*news));
-        let end =
-            JobEnd { context, job, history, entries, outcome, dismissal: None, news, has_successor: false };
-        Ok(Some(Self { rows: end.rows(""), record: end.record() }))
-    }
-}
-
-/// Logs the end of a task that has expired.
-pub(crate) fn report(record: &JobRecord) {
-    tracing::info!(target: quark_core::HANDLER, id = record.id, "a task has expired before it began");
-    record.warn_of_unread_signals();
-}
 
 /// Ends a task that has expired. Returns false if it has not; otherwise the task must be read again.
 pub(crate) async fn expire(link: &StoreLink, job: &StoredJob, wake: Wake<'_>) -> Result<bool> {
@@ -63,20 +32,7 @@ pub(crate) async fn expire(link: &StoreLink, job: &StoredJob, wake: Wake<'_>) ->
         return Ok(false);
     }
     let context = retention::stand_in(link, &job.actor().actor_type).await?;
-    expire_with(&context, job, wake).await.map(|_| true)
-}
-
-/// The same with the settings of its task. Returns false if the task has changed since it was read.
-async fn expire_with(context: &TypeContext, job: &StoredJob, wake: Wake<'_>) -> Result<bool> {
-    let link = context.link()?;
-    let Some(ExpiredEnd { rows, record }) = ExpiredEnd::of(context, job).await? else { return Ok(true) };
-    if Phase::of(job.row()) == Phase::Arrived {
-        // It may lead to another job. If it is admitted, the commit fails.
-        lines::take_in(link, job.actor(), wake).await?;
-    }
-    let is_stored = lines::commit(link, job.actor(), rows, None, wake).await?;
-    record.filter(|_| is_stored).inspect(report);
-    Ok(is_stored)
+    Completer::new(&context, wake, None).end_if_expired(job).await.map(|_| true)
 }
 
 /// Ends the tasks in the partitions of a scanner, each when it expires.
@@ -170,7 +126,7 @@ async fn serve_line(
                 link.commit_rows(job.actor().clone(), job.rows(vec![job.expiry_indexed()])).await?;
                 break;
             }
-            if expire_with(context, &job, wake).await? {
+            if Completer::new(context, wake, None).end_if_expired(&job).await? != Some(false) {
                 break;
             }
         }

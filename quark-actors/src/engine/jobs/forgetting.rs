@@ -6,8 +6,9 @@ use bytes::Bytes;
 use quark_core::{Error, Result, Text};
 use serde::Serialize;
 
+use super::completer::Completer;
 use super::dropped::Dropped;
-use super::{endings, erasures, lines, reads, signals};
+use super::{erasures, lines, reads, signals};
 use crate::engine::controls::{self, Orders};
 use crate::engine::wakeup::Wake;
 use crate::persist::rows::Rows;
@@ -198,9 +199,8 @@ pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<Job
             if !job.status().has_ended()
                 && entries.dismissal() == Some(Dismissal::Erased)
                 && entries.is_settled()
-                && let Some((rows, _)) = endings::ending(&context, &job, NOBODY).await?
             {
-                link.commit_rows(id.actor().clone(), rows).await?;
+                Completer::new(&context, NOBODY, None).end_with_verdict(&job).await?;
             }
         }
         left.extend(reads::load(link, &id).await?.map(|_| id));

@@ -1,5 +1,6 @@
 //! What happens to stored jobs outside of their runs. Anybody who has the store may do it.
 
+pub(crate) mod completer;
 pub(crate) mod dropped;
 pub(crate) mod due;
 pub(crate) mod endings;
@@ -18,3 +19,4 @@ pub(crate) mod retention;
 pub(crate) mod retries;
 pub(crate) mod signals;
 pub(crate) mod start_writer;
+pub(crate) mod waiters;

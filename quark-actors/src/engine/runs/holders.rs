@@ -80,7 +80,7 @@ pub(crate) async fn fate(
     is_job: bool,
     has_strangers: bool,
 ) -> Fate {
-    // An actor has one round of each kind at a time, so this silo has no other run.
+    // A silo runs one round of an actor's messages at a time, and one of its jobs, so it has no other run.
     if holder.start == own_start(caller) {
         return Fate::HasLetGo;
     }

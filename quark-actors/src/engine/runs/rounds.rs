@@ -3,13 +3,12 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::SystemTime;
 
 use quark_core::Text;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::engine::jobs::new_job::NewJob;
-use crate::storage::jobs::FoundTask;
 use crate::storage::queues::StoredMessage;
 
 /// Beyond this many actors, wake-ups are dropped, and beyond twice as many those with a priority too. The
@@ -39,8 +38,6 @@ pub(crate) enum Source {
     Wakeups(Vec<StoredMessage>),
     /// Only for a round that [begins at once](Rounds::begin_at_once).
     New(NewJob),
-    /// Likewise: a task that the worker has found, and a slot for it.
-    Task(Box<FoundTask>, OwnedSemaphorePermit),
 }
 
 impl Source {
@@ -64,6 +61,13 @@ pub(crate) enum Next {
     Awaited(Option<Instant>),
     At(Instant),
     Nothing,
+}
+
+impl Next {
+    /// Returns the one for work that is due at a time of the store. The other two times are the present, in the store and here.
+    pub(crate) fn at(due: SystemTime, now: SystemTime, here: Instant) -> Self {
+        Self::At(here + due.duration_since(now).unwrap_or_default())
+    }
 }
 
 /// The place of an actor among those that are ready: its priority, and a number that grows.

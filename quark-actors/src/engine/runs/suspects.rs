@@ -36,12 +36,12 @@ pub(crate) struct Permit {
 
 impl Permit {
     /// Returns true if the next crash of a silo would give the work up. A process of the pool has nothing beside it anyway.
-    pub(super) fn needs_all_slots(history: &History) -> bool {
+    pub(crate) fn needs_all_slots(history: &History) -> bool {
         history.crashes == MAX_CRASHES - 1 && history.crashed_silos().next().is_some()
     }
 
     /// Takes the slots beside the suspect's own as they become free. Returns false if that takes long, or the worker stops.
-    pub(super) async fn take_other_slots(&mut self, slots: &TaskSlots) -> bool {
+    pub(crate) async fn take_other_slots(&mut self, slots: &TaskSlots) -> bool {
         let others = u32::try_from(slots.count() - 1).unwrap_or(u32::MAX);
         let stop = async {
             while !slots.is_closed() {
@@ -88,12 +88,12 @@ impl Suspects {
     }
 
     /// Returns true if work with this number of crashes would have to wait for another suspect.
-    pub(super) fn hold_up(caller: &Caller, crashes: u32) -> bool {
+    pub(crate) fn hold_up(caller: &Caller, crashes: u32) -> bool {
         crashes >= SUSPECT_FROM && host::silo_data::<Self>(caller).0.available_permits() == 0
     }
 
     /// Waits until no suspect runs. Returns false if that takes long. It takes no permit, which would hold up the others that wait.
-    pub(super) async fn outwait(caller: &Caller) -> bool {
+    pub(crate) async fn outwait(caller: &Caller) -> bool {
         let ended = async {
             while Self::hold_up(caller, SUSPECT_FROM) {
                 tokio::time::sleep(HEAD_START).await;
@@ -104,7 +104,7 @@ impl Suspects {
 }
 
 /// Waits until a running job must let other suspects in. Its `crashes` start over when it makes progress.
-pub(super) async fn probation(crashes: impl Fn() -> u32) {
+pub(crate) async fn probation(crashes: impl Fn() -> u32) {
     let mut minutes = 0;
     while PROBATION.get(crashes().saturating_sub(SUSPECT_FROM) as usize).is_some_and(|most| minutes < *most) {
         tokio::time::sleep(MINUTE).await;

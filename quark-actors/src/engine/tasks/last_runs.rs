@@ -13,8 +13,8 @@ use quark_core::Caller;
 use tokio::time::{Instant, sleep};
 
 use super::worker::{claimed_tasks, running_tasks};
-use crate::engine::runs::task_log::{TASK, TaskLog};
-use crate::rules::runs::{Delivery, State};
+use crate::engine::executor::task_log::{TASK, TaskLog};
+use crate::rules::runs::{JobRun, State};
 
 const LOOK: Duration = Duration::from_millis(5);
 /// When the log first warns of the tasks that a stop waits for, and how often it repeats that.
@@ -66,7 +66,7 @@ pub fn is_committing(caller: &Caller) -> bool {
     claimed_tasks(caller).iter().any(|task| task.code().is_committing())
 }
 
-fn unfinished(caller: &Caller) -> Vec<Arc<Delivery>> {
+fn unfinished(caller: &Caller) -> Vec<Arc<JobRun>> {
     let mut tasks = claimed_tasks(caller);
     tasks.retain(|task| {
         task.read(|run| matches!(run.state(), State::Queued | State::Running | State::Stopping))
@@ -86,10 +86,10 @@ fn awaited(caller: &Caller, limit: Option<Instant>) -> Option<String> {
 
 /// The runs that have been told something. A claim that was under way may bring another.
 #[derive(Default)]
-struct Told(std::collections::BTreeMap<usize, Arc<Delivery>>);
+struct Told(std::collections::BTreeMap<usize, Arc<JobRun>>);
 
 impl Told {
-    fn is_new(&mut self, task: &Arc<Delivery>) -> bool {
+    fn is_new(&mut self, task: &Arc<JobRun>) -> bool {
         self.0.insert(Arc::as_ptr(task).addr(), task.clone()).is_none()
     }
 }

@@ -10,7 +10,7 @@ use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result};
 
 use super::past::Misfit;
 use super::{Next, Report, Round, Shared};
-use crate::engine::runs::task_log::TaskLog;
+use crate::engine::executor::task_log::TaskLog;
 use crate::host::step_plan::StepKind;
 use crate::rules::jobs::verdicts::stop_reason;
 use crate::rules::runs::code::{Fate, Lateness, StepAttempt, StopReason};

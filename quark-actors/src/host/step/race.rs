@@ -367,7 +367,7 @@ impl Shared {
             && journal.verdict().is_none()
             && !self.has_lost()
             && journal.entries(|all| all.winner(&self.path).is_none() && all.has_undos_within(&self.path))
-            && job.context().is_first_warning(&format!("cancelled race of {}", job.work().method()))
+            && job.context().is_first_warning(&format!("cancelled race of {}", job.stored_job().method()))
         {
             tracing::warn!(target: quark_core::HANDLER, id = %job.stored_job().id(), race = %self.path,
                 "a race was cancelled without a winner, so its steps are compensated only if the job fails; in place of a timeout around the race, give it a sleep as a branch");
@@ -376,7 +376,7 @@ impl Shared {
 
     fn warn_of_lasting_child(&self, step: &StepPath) {
         let job = self.job();
-        if job.context().is_first_warning(&format!("lost child of {}", job.work().method())) {
+        if job.context().is_first_warning(&format!("lost child of {}", job.stored_job().method())) {
             tracing::warn!(target: quark_core::HANDLER, id = %job.stored_job().id(), %step,
                 "a child has succeeded but lost its race, and nothing reverses its effects; if it has any, give its step a compensation");
         }

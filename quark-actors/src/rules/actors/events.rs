@@ -73,12 +73,12 @@ impl<T> Entry<T> {
 
     /// Returns true for a message or a job.
     pub(crate) fn is_stored(&self) -> bool {
-        matches!(self, Self::Request(_, Purpose::Stored(_)))
+        matches!(self, Self::Request(_, purpose) if purpose.is_stored())
     }
 
     /// Returns true for a message or a job that has been tried before.
     pub(super) fn is_retry(&self) -> bool {
-        matches!(self, Self::Request(_, Purpose::Stored(delivery)) if delivery.operation().attempt > 1)
+        self.is_stored() && self.purpose().and_then(Purpose::operation).is_some_and(|it| it.attempt > 1)
     }
 
     pub(super) fn is_tick(&self) -> bool {

@@ -59,6 +59,9 @@ use crate::values::reminder::RunningReminder;
 /// The shortest time between two idle checks of a busy actor. Without it, an idle timeout of zero would loop for ever.
 const MIN_RECHECK: Duration = Duration::from_millis(1);
 
+/// The origin of a task, which runs without an actor. It has no state, so any object can give it a turn.
+pub(crate) const WITHOUT_ACTOR: u64 = 0;
+
 /// `O` is the host's object, `T` an interleaved method that waits for a turn.
 pub(crate) struct Actor<O, T> {
     lifecycle: ActorLifecycle<Entry<T>>,
@@ -336,7 +339,7 @@ impl<O: Clone, T> Actor<O, T> {
         match &mut duty {
             Duty::Interleaved(..) => {}
             // The hand-over waits for a message, so that must end even if its method blocks a thread.
-            Duty::Turn(request, purpose) if cx.answers_early || purpose.delivery().is_some() => {
+            Duty::Turn(request, purpose) if cx.answers_early || purpose.is_stored() => {
                 self.assignment.hand_to_host(cx.elapsed, host::share_answer(request));
             }
             _ => self.assignment.hand_to_host(cx.elapsed, None),
@@ -349,8 +352,9 @@ impl<O: Clone, T> Actor<O, T> {
         (self.origin, self.is_outdated) = (self.new_assignment(cx), false);
         let first = self.lifecycle.queue().find_map(Entry::request);
         let scope = Box::new(RequestScope::of_hook(first, self.turn(cx)));
-        let assignment = match cx.record.policy.is_task && self.first_waiting().is_some_and(Entry::is_stored)
-        {
+        let is_for_turn_of_task =
+            matches!(self.first_waiting(), Some(Entry::Ticket(it)) if it.claim.origin == WITHOUT_ACTOR);
+        let assignment = match is_for_turn_of_task {
             true => WriterCommand::OpenUnread,
             false => WriterCommand::Open { is_contested: right == Right::Contested },
         };
@@ -373,7 +377,7 @@ impl<O: Clone, T> Actor<O, T> {
             Entry::Ticket(ticket) => {
                 self.assignment.set_method(&Text::const_new(view::INTERLEAVED_TURN));
                 self.operation = ticket.is_of_job.then_some(OperationKind::Job);
-                let is_loan = ticket.claim.origin != self.origin;
+                let is_loan = ![self.origin, WITHOUT_ACTOR].contains(&ticket.claim.origin);
                 match if is_loan { self.lend(cx, number, ticket.claim) } else { Ok(()) } {
                     Ok(()) => self.run(cx, number, Duty::Granted { ticket, is_loan }),
                     Err(error) => {

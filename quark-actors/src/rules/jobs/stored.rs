@@ -26,6 +26,7 @@ use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::values::job_policy::JobPolicy;
 use crate::values::letter::{Body, Parent, StartKey};
+use crate::values::retry::Retry;
 use crate::values::start_options::IfExists;
 use crate::values::step_failed::JobError;
 
@@ -198,6 +199,11 @@ impl StoredJob {
         let parent =
             || self.body.parent.as_ref().filter(|_| self.status().may_be_retried())?.job.parse().ok();
         self.replaced_by().or_else(parent)
+    }
+
+    /// Returns the policy that the step of its parent has given it.
+    pub(crate) fn given_retry(&self) -> Option<Retry> {
+        Some(self.body.terms.as_ref()?.retry.as_ref()?.into())
     }
 
     pub(crate) fn policy(&self) -> &'static JobPolicy {

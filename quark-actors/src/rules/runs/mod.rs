@@ -5,6 +5,7 @@ pub(crate) mod code;
 mod delivery;
 pub(super) mod history;
 mod interruption;
+mod job_run;
 pub(crate) mod keys;
 pub(super) mod message;
 mod msgpack;
@@ -13,8 +14,8 @@ mod recorder;
 mod reports;
 pub(super) mod run;
 mod spelling;
-mod stop_flag;
 mod stored_work;
+mod surroundings;
 pub(super) mod watched;
 
 use std::collections::BTreeMap;
@@ -23,17 +24,22 @@ use std::time::SystemTime;
 use md5::{Digest as _, Md5};
 use quark_core::{Error, Text};
 
-pub(crate) use self::delivery::{Delivery, Reading, run_context};
+pub(crate) use self::delivery::Delivery;
 pub(crate) use self::history::{History, Holder};
 pub(crate) use self::interruption::Interruption;
+pub(crate) use self::job_run::JobRun;
 pub(crate) use self::message::QueuedMessage;
 pub(crate) use self::purpose::Purpose;
-pub(crate) use self::recorder::{RunRecorder, recall};
+use self::recorder::RunRecorder;
+pub(crate) use self::recorder::recall;
 pub(crate) use self::run::{
     Context as RunContext, Ending, Event, Halt, MAX_CRASHES, Run, State, UNFIT_CALL, is_crash,
 };
 pub(crate) use self::stored_work::StoredWork;
+pub(crate) use self::surroundings::{Reading, run_context};
 use crate::storage::ActorKey;
+use crate::storage::queues::MessageId;
+use crate::values::letter::Body;
 
 /// A call with a key, a message, a job or a due reminder. Its method may run several times, but it takes effect once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +92,19 @@ impl Operation {
         let due = due.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis().to_string();
         let names = ["reminder", &actor.actor_type, &actor.actor_id, name, &due];
         Self { attempt: attempts.saturating_add(1), ..Self::named(OperationKind::Reminder, &names) }
+    }
+
+    /// Returns the operation of a message or a job.
+    fn stored(kind: OperationKind, id: MessageId, body: &Body, history: &History) -> Self {
+        Self {
+            id: id.to_string().into(),
+            kind,
+            attempt: history.attempts.saturating_add(1),
+            cause: body.cause.clone().map(Error::from),
+            is_own: body.is_own,
+            was_interrupted: history.was_interrupted,
+            context: body.context().clone(),
+        }
     }
 
     /// Returns the operation of one of this job's steps.

@@ -5,21 +5,18 @@ use std::sync::{Arc, Weak};
 use quark_core::Request;
 use quark_core::host::{self, Asked, Asker, Recall, Recorder};
 
-use super::delivery::Delivery;
-use super::digest;
 use super::spelling::unordered;
+use super::{JobRun, digest};
 use crate::rules::workflows::{Activity, Level, Recalled};
 
 /// It stands in the context of the job's request, which may outlive the run.
 #[derive(Debug)]
-pub(crate) struct RunRecorder(Weak<Delivery>);
+pub(crate) struct RunRecorder(Weak<JobRun>);
 
 impl RunRecorder {
     /// Precedes the code of a job.
-    pub(crate) fn install(job: &Arc<Delivery>, request: &Request) {
-        if job.journal().is_some() {
-            host::set_recorder(request, Box::new(Self(Arc::downgrade(job))));
-        }
+    pub(crate) fn install(job: &Arc<JobRun>, request: &Request) {
+        host::set_recorder(request, Box::new(Self(Arc::downgrade(job))));
     }
 }
 
@@ -30,8 +27,8 @@ impl Recorder for RunRecorder {
 }
 
 /// Returns what becomes of a request that the code of a level is about to make.
-pub(crate) fn recall(job: &Arc<Delivery>, level: Level, request: &Asked<'_>) -> Recall {
-    let Some(journal) = job.journal().cloned() else { return Recall::Unrecorded };
+pub(crate) fn recall(job: &Arc<JobRun>, level: Level, request: &Asked<'_>) -> Recall {
+    let journal = job.journal().clone();
     match journal.recall(level, job.must_reach_stored_steps(), || digests(request)) {
         Recalled::Unrecorded => Recall::Unrecorded,
         Recalled::Known(answer) => Recall::Known(answer),

@@ -2,18 +2,13 @@
 
 use std::time::SystemTime;
 
-use quark_core::Error;
-
 use super::history::History;
 use super::message::{QueuedMessage, method_of};
-use super::{Operation, OperationKind};
-use crate::persist::rows::Rows;
 use crate::rules::jobs::StoredJob;
 use crate::storage::ActorKey;
 use crate::storage::queues::MessageId;
 use crate::values::letter::Body;
 use crate::values::reminder::DueCall;
-use crate::values::retry::Retry;
 
 #[derive(Clone)]
 pub(crate) enum StoredWork {
@@ -43,10 +38,6 @@ impl From<&QueuedMessage> for StoredJob {
 impl StoredWork {
     pub(crate) fn job(&self) -> Option<&StoredJob> {
         if let Self::Job(job) = self { Some(job) } else { None }
-    }
-
-    pub(crate) fn kind(&self) -> OperationKind {
-        if self.job().is_some() { OperationKind::Job } else { OperationKind::Message }
     }
 
     pub(crate) fn actor(&self) -> &ActorKey {
@@ -108,36 +99,5 @@ impl StoredWork {
     /// Returns the reminder that has started this job.
     pub(crate) fn due_call(&self) -> Option<DueCall> {
         self.job().map_or_else(|| self.body().due_call.as_deref().map(DueCall::from), StoredJob::due_call)
-    }
-
-    /// Returns the policy that the step of its parent has given it.
-    pub(crate) fn retry(&self) -> Option<Retry> {
-        Some(self.body().terms.as_ref()?.retry.as_ref()?.into())
-    }
-
-    pub(crate) fn operation(&self, history: &History) -> Operation {
-        Operation {
-            id: self.id().to_string().into(),
-            kind: self.kind(),
-            attempt: history.attempts.saturating_add(1),
-            cause: self.body().cause.clone().map(Error::from),
-            is_own: self.body().is_own,
-            was_interrupted: history.was_interrupted,
-            context: self.body().context().clone(),
-        }
-    }
-
-    /// Returns the rows that store a history with a claim, and the work as they leave it.
-    pub(crate) fn claimed(&self, history: &History) -> (Rows, Self) {
-        match self {
-            Self::Message(message) => {
-                let (rows, claimed) = message.claimed(history);
-                (rows, claimed.into())
-            }
-            Self::Job(job) => {
-                let (rows, claimed) = job.claimed(history);
-                (rows, claimed.into())
-            }
-        }
     }
 }

@@ -48,7 +48,7 @@ impl JobSlots {
         }
     }
 
-    pub(super) async fn take(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) async fn take(&self) -> Option<OwnedSemaphorePermit> {
         self.usage.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.usage.waiting);
         if self.are_all_taken() {

@@ -1,4 +1,4 @@
-//! The journal of one run: what its steps, its turns and its dispatcher share, and what they wait for.
+//! The journal of one run: what its steps, its turns and its executor share, and what they wait for.
 //!
 //! One lock guards all of its parts, because whether the run rests follows from several of them.
 
@@ -62,6 +62,8 @@ pub(crate) struct Journal {
     state_changed: Notify,
     decided: Notify,
     changed: Notify,
+    /// Something has happened that the run's supervisor must see to.
+    stirred: Notify,
     /// Apart from `changed`, so that no step wakes the task that waits for it.
     got_verdict: Notify,
     step_cancelled: Notify,
@@ -146,13 +148,8 @@ impl Inner {
 }
 
 impl Journal {
-    /// Waits for a place, unless it is given one. `is_used` if the job is known to have steps.
-    pub(crate) async fn new(
-        places: JobSlots,
-        place: Option<OwnedSemaphorePermit>,
-        is_used: bool,
-    ) -> Arc<Self> {
-        let place = if place.is_some() { place } else { places.take().await };
+    /// `is_used` if the job is known to have steps.
+    pub(crate) fn new(places: JobSlots, place: Option<OwnedSemaphorePermit>, is_used: bool) -> Arc<Self> {
         let holdings = Holdings::new(place, &places);
         Arc::new(Self {
             inner: Mutex::new(Inner { is_used, is_unsure: is_used, holdings, ..Inner::default() }),
@@ -166,6 +163,7 @@ impl Journal {
             state_changed: Notify::new(),
             decided: Notify::new(),
             changed: Notify::new(),
+            stirred: Notify::new(),
             got_verdict: Notify::new(),
             step_cancelled: Notify::new(),
             step_put_off: Notify::new(),
@@ -215,6 +213,7 @@ impl Journal {
             inner.holdings.stop_clock(&self.places);
         }
         self.changed.notify_waiters();
+        self.stir();
         if inner.verdict.is_given() {
             self.got_verdict.notify_waiters();
         }
@@ -571,6 +570,16 @@ impl Journal {
 
     // ---- The run -------------------------------------------------------------------------------------------------
 
+    /// Has the run's supervisor begin its work, if it has not.
+    pub(crate) fn stir(&self) {
+        self.stirred.notify_one();
+    }
+
+    /// Waits for the first change of the journal, or for [`stir`](Self::stir).
+    pub(crate) async fn stirred(&self) {
+        self.stirred.notified().await;
+    }
+
     pub(crate) fn is_used(&self) -> bool {
         self.lock().is_used
     }
@@ -628,6 +637,7 @@ impl Journal {
         let mut inner = self.lock();
         inner.departures.add(reason);
         self.changed.notify_waiters();
+        self.stir();
         !inner.is_used || may_have_passed && !inner.open.is_working()
     }
 

@@ -25,8 +25,8 @@ use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::{Stage, TypeContext};
 use crate::rules::actors::{Answer, EndReason, Entry, Luggage, Right};
+use crate::rules::runs::Purpose;
 use crate::rules::runs::code::{LAST_WORD, LONGEST_COMMIT};
-use crate::rules::runs::{Delivery, Purpose};
 
 /// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
@@ -58,8 +58,8 @@ pub(crate) trait Mailboxes: Send + Sync {
     fn age_of(&self, id: &str) -> Option<Duration>;
     /// Returns the silo that has handed an actor over while interleaved methods or a job of it still ran; only once.
     fn take_last_owner(&self, id: &str) -> Option<SiloId>;
-    /// Adds a message or a job to its actor's mailbox, or cancels it.
-    fn deliver(&self, request: Request, delivery: Arc<Delivery>);
+    /// Adds a message or a job to its actor's mailbox, or cancels it. A task needs no actor, and goes directly to the host.
+    fn deliver(&self, request: Request, purpose: Purpose);
     /// Has these live actors read their states again.
     fn reload(&self, matches: &dyn Fn(&str) -> bool);
     /// Cancels those that wait there.
@@ -273,11 +273,19 @@ impl<R: Runner> Mailboxes for Directory<R> {
         self.find(id)?.tell(|actor, _| actor.take_last_owner())
     }
 
-    fn deliver(&self, request: Request, delivery: Arc<Delivery>) {
-        let (id, is_job) = (request.envelope().actor_id.clone(), delivery.is_job());
-        self.tell(&id, |actor, cx| match self.context.is_serving() && !delivery.is_outdated() {
-            true => actor.accept(cx, host::queued(request), Purpose::Stored(delivery), is_job),
-            false => cx.give_back(vec![Entry::Request(request, Purpose::Stored(delivery))]),
+    fn deliver(&self, request: Request, purpose: Purpose) {
+        let (id, is_job) = (request.envelope().actor_id.clone(), purpose.job().is_some());
+        let may_begin = |purpose: &Purpose| self.context.is_serving() && !purpose.is_outdated();
+        if is_job
+            && may_begin(&purpose)
+            && let Some(object) = self.runner.object_of_task()
+        {
+            let unlisted = Slot::new(self.this.upgrade().expect("it is borrowed"), self.ring_key(&id));
+            return R::run_task(unlisted, object, host::queued(request), purpose);
+        }
+        self.tell(&id, |actor, cx| match may_begin(&purpose) {
+            true => actor.accept(cx, host::queued(request), purpose, is_job),
+            false => cx.give_back(vec![Entry::Request(request, purpose)]),
         });
     }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use quark_core::host::{self, Turn};
-use quark_core::{Error, Text};
+use quark_core::{Error, Request, Text};
 use tokio::sync::oneshot;
 
 use super::Directory;
@@ -15,6 +15,7 @@ use crate::engine::actors::handover::RingKey;
 use crate::persist;
 use crate::persist::type_context::{Stage, TypeContext, silo_ended};
 use crate::rules::actors::{Action, Actions, Actor, Assignment, Context, Duty, Entry, RareAction, Right};
+use crate::rules::runs::Purpose;
 use crate::storage::ActorKey;
 
 /// Carries out what the actors of a directory ask for.
@@ -34,6 +35,10 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
         assignment: Assignment<Object<Self>, Self::Ticket>,
     ) -> Begun<Self::Assignment>;
     fn run(assignment: Self::Assignment);
+    /// Returns `None` unless the type is a task that needs no activation.
+    fn object_of_task(&self) -> Option<Object<Self>>;
+    /// Runs the job of a task. Its slot is not in the table, and has no actor. One is started only for the turns that the task takes.
+    fn run_task(slot: Arc<Slot<Self>>, object: Object<Self>, request: Request, purpose: Purpose);
     fn perform(slot: &Arc<Slot<Self>>, action: RareAction<Object<Self>, Self::Ticket>);
 
     /// Ends the work beside turns for the actors that match, because they leave. Returns those that still

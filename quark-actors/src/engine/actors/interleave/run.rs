@@ -13,7 +13,7 @@ use crate::persist::StoredState;
 use crate::persist::turn_changes::TurnChanges;
 use crate::persist::type_context::{Stage, silo_ended};
 use crate::rules::actors::{Claim, Entry, Ticket};
-use crate::rules::runs::{Delivery, Purpose};
+use crate::rules::runs::{JobRun, Purpose};
 use crate::values::collection_rows::Index;
 
 /// The number of looks at an answer within the time for which it may be silent.
@@ -93,8 +93,8 @@ impl<R: Interleaves> InterleavedRun<R> {
     }
 
     /// Returns the job that this method is.
-    pub(crate) fn job(&self) -> Option<&Arc<Delivery>> {
-        self.purpose.delivery()
+    pub(crate) fn job(&self) -> Option<&Arc<JobRun>> {
+        self.purpose.job()
     }
 
     pub(crate) fn scope(&self) -> Option<RequestScope> {
@@ -157,7 +157,7 @@ impl<R: Interleaves> InterleavedRun<R> {
                 let message = "an interleaved method that was called with a key can take no turn, because it may run again";
                 Err(Error::new(ErrorKind::InvalidArgument, message))
             }
-            Purpose::Stored(job) => job.check_may_take_turn(),
+            Purpose::Job(job) => job.check_may_take_turn(),
             _ if context.has_reached(Stage::Dropped) => Err(silo_ended()),
             _ => Ok(()),
         };

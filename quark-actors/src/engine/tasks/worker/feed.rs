@@ -42,7 +42,7 @@ pub(super) struct TaskFeed {
     begun: usize,
     /// The number of waiting tasks that the dispatcher was last told.
     waiting: usize,
-    /// The ids that have had a round since the last read was sent. That may show them as they were before their claims.
+    /// The ids at which the silo has worked since the last read was sent. That may show them as they were before their claims.
     busy: HashSet<Text>,
     /// The ids and the numbers of the tasks that have begun, and may not have ended.
     taken: Vec<(Text, u64)>,
@@ -146,7 +146,7 @@ impl TaskFeed {
 
     /// Precedes a read. Without a share, that leaves the name out.
     pub(super) fn demand(&mut self, share: Option<Share>, may_keep: bool, read: Read) -> Option<Demand> {
-        self.busy = self.dispatcher.upgrade().map(|it| it.ids_with_job_rounds()).unwrap_or_default();
+        self.busy = self.dispatcher.upgrade().map(|it| it.executor().running().ids()).unwrap_or_default();
         self.taken.retain(|(id, _)| self.busy.contains(id));
         let may_keep = may_keep && !self.round.has_routed();
         let keeps = share.filter(|share| may_keep && self.more.is_some() && share.skipped().is_none());
@@ -167,7 +167,8 @@ impl TaskFeed {
 
     /// Returns the number of jobs that a read is to pass over, because they are for another task of this name.
     fn passed(&self) -> usize {
-        let passed = |it: Arc<Dispatcher>| Some(it.clash().passed(it.context().caller()?, &self.name));
+        let passed =
+            |it: Arc<Dispatcher>| Some(it.executor().clash().passed(it.context().caller()?, &self.name));
         self.dispatcher.upgrade().and_then(passed).unwrap_or(0)
     }
 
@@ -183,7 +184,7 @@ impl TaskFeed {
             return self.kept.clear();
         }
         let Some(dispatcher) = self.dispatcher.upgrade() else { return };
-        dispatcher.clash().pass_over(&mut found);
+        dispatcher.executor().clash().pass_over(&mut found);
         self.round.note(&found);
         self.share = self.round.limit(self.share);
         let has_more = !found.is_empty() && found.len() >= self.share.most();
@@ -240,7 +241,7 @@ impl TaskFeed {
         };
         let (id, number) = (task.row().id.actor().actor_id.clone(), task.row().number);
         self.round.pass(task.row());
-        let spare = dispatcher.take_task(task, slot);
+        let spare = dispatcher.executor().begin_task(task, slot);
         if spare.is_none() {
             self.begun += 1;
             self.busy.insert(id.clone());

@@ -38,7 +38,7 @@ use crate::engine::dispatcher::Dispatcher;
 use crate::engine::tasks::task_queues::takes_queue_of;
 use crate::persist::StoreLink;
 use crate::persist::type_context::TypeContext;
-use crate::rules::runs::Delivery;
+use crate::rules::runs::JobRun;
 use crate::storage::hints;
 use crate::storage::jobs::{Demand, JobRow, Occasion, ReadyQuery, order_of_tasks};
 use crate::values::task_slots::TaskSlots;
@@ -91,12 +91,15 @@ pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
 /// Returns the names of the tasks that a silo runs at the moment, each with their number. Not a stable interface.
 #[must_use]
 pub fn running_tasks(caller: &Caller) -> Vec<(String, usize)> {
-    let counts = dispatchers(caller).map(|one| (one.context().name().to_string(), one.running_jobs()));
+    let count = |one: &Dispatcher| {
+        one.claimed_jobs().iter().filter(|job| job.has_begun() && !job.is_cancelled()).count()
+    };
+    let counts = dispatchers(caller).map(|one| (one.context().name().to_string(), count(&one)));
     counts.filter(|(_, count)| *count > 0).collect()
 }
 
 /// Returns the runs of all tasks of a silo.
-pub(super) fn claimed_tasks(caller: &Caller) -> Vec<Arc<Delivery>> {
+pub(super) fn claimed_tasks(caller: &Caller) -> Vec<Arc<JobRun>> {
     dispatchers(caller).flat_map(|one| one.claimed_jobs()).collect()
 }
 

@@ -1,5 +1,5 @@
-//! All [running code](super::running_code) of one run: the job's own, and the attempts of its steps. Hosts report to it, and the
-//! run's supervisor waits for what is due.
+//! All [running code](super::running_code) of one run: the job's own, and the attempts of its steps. It is the one record of why that
+//! is to stop. Hosts report to it, and the run's supervisor waits for what is due.
 //!
 //! 1. **A step that is given up is *cut off***: Quark ends its attempt in the host's place, and the run leaves. In a process, a
 //!    blocking step is cut off at its timeout already, because only the whole task can be interrupted there.
@@ -9,13 +9,14 @@
 //! 5. **Nothing is due while an outcome that is kept is being committed**, unless that commit hangs.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use quark_core::{BoxFuture, Error};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::interrupter::Interrupter;
 use super::running_code::{Change, CodeKind, Grace, RunningCode, StopReason};
 use crate::rules::workflows::StepPath;
 
@@ -68,9 +69,10 @@ pub(crate) enum Notice {
 
 pub(crate) struct JobCode {
     inner: Mutex<Inner>,
+    interrupter: Interrupter,
     due_earlier: Notify,
     /// Each function that is called on a thread has a clone.
-    calls: Arc<()>,
+    calls: OnceLock<Arc<()>>,
 }
 
 struct Inner {
@@ -81,6 +83,8 @@ struct Inner {
     cut_off: Option<(StepPath, RunningCode)>,
     /// Why the job only waits for its steps with an undo.
     winds_down: Option<StopReason>,
+    /// A lost claim is among the reasons, although another may have brought the end nearer.
+    has_lost_claim: bool,
     /// Nothing is due before this time.
     due: Option<Instant>,
     /// The turns whose outcomes are kept and not stored yet, each with the time of that decision.
@@ -170,9 +174,15 @@ impl Inner {
 impl JobCode {
     pub(crate) fn new(grace: Grace) -> Self {
         let (job, steps) = (RunningCode::new(CodeKind::Job, None), BTreeMap::new());
-        let (cut_off, winds_down, due, commits, time_in_commits) = Default::default();
-        let inner = Inner { grace, job, steps, cut_off, winds_down, due, commits, time_in_commits };
-        Self { inner: Mutex::new(inner), due_earlier: Notify::new(), calls: Arc::default() }
+        let (cut_off, winds_down, has_lost_claim, due, commits, time_in_commits) = Default::default();
+        let inner =
+            Inner { grace, job, steps, cut_off, winds_down, has_lost_claim, due, commits, time_in_commits };
+        let (interrupter, due_earlier, calls) = Default::default();
+        Self { inner: Mutex::new(inner), interrupter, due_earlier, calls }
+    }
+
+    pub(crate) fn interrupter(&self) -> &Interrupter {
+        &self.interrupter
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -196,7 +206,7 @@ impl JobCode {
 
     /// Records that a function is called on a thread, where nothing can interrupt it, until the result is dropped.
     pub(crate) fn call_on_thread(&self) -> Arc<()> {
-        self.calls.clone()
+        self.calls.get_or_init(Arc::default).clone()
     }
 
     pub(crate) fn begin_step(&self, key: StepKey, mut step: StepCode) {
@@ -225,6 +235,7 @@ impl JobCode {
     pub(crate) fn tell(&self, reason: StopReason) {
         self.change(|inner| {
             let now = Instant::now();
+            inner.has_lost_claim |= reason == StopReason::LostClaim;
             inner.cut_off.iter().for_each(|(_, step)| inner.job.follow(*step));
             let reason = inner.winds_down.filter(|_| reason == StopReason::Left).unwrap_or(reason);
             inner.job.tell(reason, inner.grace, now);
@@ -311,7 +322,7 @@ impl JobCode {
     }
 
     pub(crate) fn has_call_on_thread(&self) -> bool {
-        Arc::strong_count(&self.calls) > 1
+        self.calls.get().is_some_and(|calls| Arc::strong_count(calls) > 1)
     }
 
     /// Names what the code runs on.
@@ -322,6 +333,10 @@ impl JobCode {
     /// Returns why the job's own code was told to stop, if it was.
     pub(crate) fn reason(&self) -> Option<StopReason> {
         self.lock().job.reason()
+    }
+
+    pub(crate) fn has_lost_claim(&self) -> bool {
+        self.lock().has_lost_claim
     }
 
     pub(crate) fn is_given_up(&self) -> bool {

@@ -1,5 +1,6 @@
 //! The program's code while it runs for a job: when it is told to stop, reported and given up, and whether its outcome is kept.
 
+mod interrupter;
 mod job_code;
 mod outcome;
 mod running_code;

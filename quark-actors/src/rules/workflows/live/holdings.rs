@@ -80,6 +80,7 @@ impl Journal {
             self.lock().holdings.look = Some(self.work());
         }
         self.doubt.notify_one();
+        self.stir();
     }
 
     /// Waits for a [doubt](Self::doubt). Returns the guard for the look that follows.

@@ -8,7 +8,7 @@ use quark_core::{Error, ErrorKind};
 
 use crate::rules::jobs::{JobStatus, verdicts};
 use crate::rules::runs::code::{Hang, StopReason};
-use crate::rules::runs::{Delivery, Ending, MAX_CRASHES, Run};
+use crate::rules::runs::{Ending, JobRun, MAX_CRASHES, Run};
 use crate::values::letter::without_middle;
 use crate::values::step_failed::exception_first;
 
@@ -25,13 +25,13 @@ pub fn follow_tasks() {
 
 /// Writes the lines of one run.
 pub(crate) struct TaskLog<'a> {
-    run: &'a Delivery,
+    run: &'a JobRun,
 }
 
 impl<'a> TaskLog<'a> {
     /// Returns `None` if the run gets no lines.
-    pub(crate) fn of(run: &'a Delivery) -> Option<Self> {
-        (run.context().is_task() && run.is_job()).then_some(Self { run })
+    pub(crate) fn of(run: &'a JobRun) -> Option<Self> {
+        run.context().is_task().then_some(Self { run })
     }
 
     fn line(&self, what: &str) -> String {
@@ -148,7 +148,7 @@ impl<'a> TaskLog<'a> {
                 self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())));
             }
             // Only the store can tell whether the job goes on.
-            (Ending::Released, _) if self.run.has_lost_claim() => {}
+            (Ending::Released, _) if self.run.code().has_lost_claim() => {}
             (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
                 self.warn("could not begin here, and is left to the next free worker");
             }
@@ -180,7 +180,7 @@ impl<'a> TaskLog<'a> {
 
     /// Takes the end of a job without success once that is stored, because another run ends the job otherwise.
     pub(crate) fn given_up(&self, error: &Error) {
-        let verdict = self.run.journal().and_then(|journal| journal.verdict());
+        let verdict = self.run.journal().verdict();
         let error = verdict.as_ref().unwrap_or(error);
         let (name, id) = (self.run.context().name(), self.run.stored_job().id());
         let ending = Ending::GivenUp(error.clone());

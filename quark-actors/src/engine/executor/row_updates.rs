@@ -73,7 +73,7 @@ impl<'a> RowUpdates<'a> {
         let Some(written) = job.read(history) else { return };
         let rest = self.is_in_long_rest.load(Ordering::Relaxed).then(|| journal.rest());
         let rows = job.job_with_reports().shown_running(&written, rest.as_ref());
-        let stored = self.link.commit_rows(job.work().actor().clone(), rows).await;
+        let stored = self.link.commit_rows(job.stored_job().actor().clone(), rows).await;
         // A step may have stored a newer history meanwhile, and have been overtaken.
         let is_outdated = job.read(history).is_some_and(|now| now != written);
         if stored.is_err() || is_outdated {

@@ -39,7 +39,7 @@ impl Waiters {
         Waiter { all: self, job, record, is_witness: false }
     }
 
-    /// Adds the round of a job that has just been stored. While that lasts, questions need not look for the job in the store.
+    /// Adds the run of a job that has just been stored. While that lasts, questions need not look for the job in the store.
     pub(crate) fn add_witness(&self, job: JobKey) -> Waiter<'_> {
         let mut waiter = self.add(job);
         waiter.is_witness = true;

@@ -6,7 +6,7 @@ use crate::engine::jobs::{lines, reads};
 use crate::engine::wakeup::Wake;
 use crate::persist::rows::Rows;
 use crate::rules::jobs::{Phase, StoredJob, verdicts};
-use crate::rules::runs::{Delivery, Ending};
+use crate::rules::runs::{Ending, JobRun};
 use crate::rules::workflows::Entries;
 use crate::storage::jobs::EntryKey;
 use crate::storage::queues::MessageId;
@@ -17,19 +17,19 @@ const MAX_SIGNALS: usize = 1_000;
 const MAX_BYTES: usize = 2 << 20;
 
 /// Returns true for a task with an id that is cancelled. It may still have succeeded.
-pub(super) fn are_cancelled(job: &Delivery) -> bool {
-    let verdict = job.journal().and_then(|journal| journal.verdict());
-    verdict.is_some_and(|verdict| verdicts::ends_loop(&verdict)) && job.stored_job().may_meet_arrivals()
+pub(super) fn are_cancelled(job: &JobRun) -> bool {
+    job.journal().verdict().is_some_and(|verdict| verdicts::ends_loop(&verdict))
+        && job.stored_job().may_meet_arrivals()
 }
 
 /// Has `store` commit the end of [such a task](are_cancelled) together with the cancellation of its successors. Returns false if the job
 /// has news, or has lost its claim.
 pub(super) async fn end_and_cancel<F: Future<Output = Result<bool>>>(
-    job: &Delivery,
+    job: &JobRun,
     ending: &Ending,
     store: impl Fn(Rows) -> F,
 ) -> Result<bool> {
-    job.journal().inspect(|journal| journal.succession().set_passes_signals_on(false));
+    job.journal().succession().set_passes_signals_on(false);
     let mut tried = None;
     loop {
         let mut successors = others(job).await?;
@@ -50,25 +50,25 @@ pub(super) async fn end_and_cancel<F: Future<Output = Result<bool>>>(
 }
 
 /// Returns true if a job has unread signals that it passes on if it succeeds, and its loop goes on.
-pub(super) fn may_get_signals(job: &Delivery) -> bool {
-    job.journal().is_some_and(|journal| journal.entries(|all| all.signals().for_successor().next().is_some()))
+pub(super) fn may_get_signals(job: &JobRun) -> bool {
+    job.journal().entries(|all| all.signals().for_successor().next().is_some())
 }
 
 /// Has `store` commit the success of a job together with the signals for the next one. Returns false if the job has news, or has lost
 /// its claim.
 pub(super) async fn end_and_pass_on<F: Future<Output = Result<bool>>>(
-    job: &Delivery,
+    job: &JobRun,
     store: impl Fn(Rows) -> F,
     wake: Wake<'_>,
 ) -> Result<bool> {
     let (link, own) = (job.context().link()?, job.stored_job());
     let mut heir = next_in_loop(job, wake).await?;
     loop {
-        job.journal().inspect(|journal| journal.succession().set_passes_signals_on(heir.is_some()));
+        job.journal().succession().set_passes_signals_on(heir.is_some());
         // These rows require the news so far, so they must not be younger than the list of signals.
         let mut ending = job.rows_for(&Ending::Done);
-        let Some((next, journal)) = heir.as_ref().zip(job.journal()) else { return store(ending).await };
-        let (mut parts, mut is_stored) = (journal.entries(|all| passed_on(all, next)), true);
+        let Some(next) = &heir else { return store(ending).await };
+        let (mut parts, mut is_stored) = (job.journal().entries(|all| passed_on(all, next)), true);
         ending.append(parts.pop().unwrap_or_default());
         for mut rows in parts {
             rows.append(own.held(None));
@@ -90,7 +90,7 @@ fn identity(job: &StoredJob) -> (MessageId, u64) {
 }
 
 /// Returns the other jobs of its id that are not about to end.
-async fn others(job: &Delivery) -> Result<Vec<StoredJob>> {
+async fn others(job: &JobRun) -> Result<Vec<StoredJob>> {
     let own = job.stored_job().id();
     let rows = reads::open_rows(job.context().link()?, own.actor()).await?.into_iter();
     let open = rows.filter(|row| row.id != *own && row.verdict.is_none()).map(StoredJob::listed);
@@ -98,7 +98,7 @@ async fn others(job: &Delivery) -> Result<Vec<StoredJob>> {
 }
 
 /// Returns the next job of its id, if its loop goes on.
-async fn next_in_loop(job: &Delivery, wake: Wake<'_>) -> Result<Option<StoredJob>> {
+async fn next_in_loop(job: &JobRun, wake: Wake<'_>) -> Result<Option<StoredJob>> {
     let (link, own, mut open) = (job.context().link()?, job.stored_job().id(), others(job).await?);
     // An arrival may yet lead to another job.
     if open.iter().any(|other| Phase::of(other.row()) == Phase::Arrived) {
@@ -106,9 +106,7 @@ async fn next_in_loop(job: &Delivery, wake: Wake<'_>) -> Result<Option<StoredJob
         open = others(job).await?;
     }
     let mut goes_on = open.iter().any(StoredJob::is_successor);
-    let started =
-        job.journal().map(|journal| journal.entries(|all| journal.succession().candidates(own, all)));
-    for id in started.unwrap_or_default() {
+    for id in job.journal().entries(|all| job.journal().succession().candidates(own, all)) {
         if !goes_on && let Some(found) = reads::load_known(link, &id).await? {
             goes_on = open.iter().any(|other| other.id() == found.id());
         }

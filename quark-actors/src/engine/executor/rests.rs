@@ -17,7 +17,7 @@ use super::journal_store::JournalStore;
 use crate::base::clock::{Clock, OneTime};
 use crate::base::haste;
 use crate::persist::StoreLink;
-use crate::rules::runs::{Delivery, Event};
+use crate::rules::runs::{Event, JobRun};
 use crate::rules::workflows::{Journal, Thread};
 use crate::storage::ActorKey;
 
@@ -33,7 +33,7 @@ const TEST_PATIENCE: Duration = Duration::from_secs(5);
 pub(super) struct Rests<'a> {
     store: &'a JournalStore,
     link: &'a StoreLink,
-    /// Lets the round of another job begin.
+    /// Lets another job begin.
     make_room: &'a (dyn Fn() + Sync),
     /// Is told that the run has come to a wait, and so has not ended the silo.
     acquitted: &'a Notify,
@@ -51,7 +51,7 @@ impl<'a> Rests<'a> {
         Self { store, link, make_room, acquitted, line: Mutex::default() }
     }
 
-    fn job(&self) -> &Delivery {
+    fn job(&self) -> &JobRun {
         self.store.job()
     }
 
@@ -160,7 +160,9 @@ impl<'a> Rests<'a> {
         journal.unused_places().iter().for_each(|path| self.store.free_place(path, None));
         if has_crashed {
             // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
-            drop(self.link.commit_rows(job.work().actor().clone(), job.held_after(Event::Rested)).await);
+            drop(
+                self.link.commit_rows(job.stored_job().actor().clone(), job.held_after(Event::Rested)).await,
+            );
         }
         let outlasts_rest = waits.until.is_none_or(|until| until > job.context().now() + patience);
         let is_at_once = match waits.thread {
@@ -184,7 +186,7 @@ impl<'a> Rests<'a> {
 
     /// Waits until the host says that the run is idle. A test clock waits for that only for a while, and only once for each job.
     async fn outwait_live_code(&self, doubted: &Notify) {
-        let (journal, id) = (self.journal(), self.job().work().id().0);
+        let (journal, id) = (self.journal(), self.job().stored_job().id().message().0);
         let asking = async {
             let mut pause = ASKING.0;
             while let Some(line) = journal.idleness().live_code().await {
@@ -207,7 +209,8 @@ impl<'a> Rests<'a> {
 
     fn warn_of_early_return(&self) {
         let job = self.job();
-        let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+        let (ActorKey { actor_type, actor_id }, method) =
+            (job.stored_job().actor(), job.stored_job().method());
         if self.journal().has_returned() && job.context().is_first_warning(&format!("return of {method}")) {
             let step = self.journal().rest().step.unwrap_or_default();
             tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %step,
@@ -217,7 +220,8 @@ impl<'a> Rests<'a> {
 
     fn warn(&self, since: SystemTime) {
         let (job, line) = (self.job(), self.line.lock().expect("no panic while locked").clone());
-        let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+        let (ActorKey { actor_type, actor_id }, method) =
+            (job.stored_job().actor(), job.stored_job().method());
         if job.context().is_first_warning(&format!("live code of {method} {line}")) {
             let wait = self.journal().rest().step.unwrap_or_default();
             let seconds = job.context().now().duration_since(since).unwrap_or_default().as_secs();

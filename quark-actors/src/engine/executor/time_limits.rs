@@ -9,7 +9,7 @@ use super::journal_store::JournalStore;
 use super::task_log::TaskLog;
 use crate::rules::jobs::verdicts::stop_reason;
 use crate::rules::runs::code::{Hang, LAST_WORD, Notice, SLOW_END, StopReason};
-use crate::rules::runs::{Delivery, Event, Interruption, Run, State};
+use crate::rules::runs::{Event, Interruption, JobRun, Run, State};
 use crate::rules::workflows::{CATCHING_UP, Journal};
 use crate::storage::ActorKey;
 
@@ -18,14 +18,14 @@ const LOOK: Duration = Duration::from_millis(20);
 /// The real time for which all branches of a replay must only wait, before they get their cancellation.
 const AT_REST: Duration = Duration::from_millis(5);
 
-pub(super) struct Supervisor<'a>(&'a JournalStore);
+pub(super) struct TimeLimits<'a>(&'a JournalStore);
 
-impl<'a> Supervisor<'a> {
+impl<'a> TimeLimits<'a> {
     pub(super) fn new(store: &'a JournalStore) -> Self {
         Self(store)
     }
 
-    fn job(&self) -> &Delivery {
+    fn job(&self) -> &JobRun {
         self.0.job()
     }
 
@@ -198,7 +198,7 @@ impl<'a> Supervisor<'a> {
 
     fn warn(&self, Hang { step, reason }: &Hang, message: &str) {
         let (ActorKey { actor_type, actor_id }, method) =
-            (self.job().work().actor(), self.job().work().method());
+            (self.job().stored_job().actor(), self.job().stored_job().method());
         let step = step.as_ref().map(tracing::field::display);
         tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, step, ?reason, "{message}");
     }

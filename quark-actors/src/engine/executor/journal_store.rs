@@ -7,13 +7,14 @@ use quark_core::{ErrorKind, Result};
 
 use crate::base::haste;
 use crate::engine::jobs::{lines, reads, signals};
+use crate::engine::runs::scope::STORE_PAUSES;
 use crate::engine::wakeup::{Receivers, Wakeup};
 use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
 use crate::persist::{MAX_DRIFT, StoredState};
 use crate::rules::jobs::StoredJob;
 use crate::rules::jobs::verdicts::children_cancelled;
-use crate::rules::runs::{Delivery, Event, Run};
+use crate::rules::runs::{Event, JobRun, Run};
 use crate::rules::workflows::{Departure, Entries, Entry, EntryKind, Journal, News, StepPath};
 use crate::storage::commit::{Outcome, RowChange};
 use crate::storage::from_millis;
@@ -21,30 +22,26 @@ use crate::storage::jobs::EntryKey;
 use crate::storage::queues::{PageSize, Queue, StoredMessage};
 use crate::values::limit::Limit;
 
-/// The first pause before the store is asked again, and the longest.
-pub(crate) const STORE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// What a wait whose time is over reads of its actor's messages, and the pause before it does so again.
 const FRONTS: PageSize = PageSize { queues: 64, each: 1, bytes: 1 << 20 };
 const FIRST_LOOK: Duration = Duration::from_millis(5);
 
 #[derive(Clone)]
 pub(crate) struct JournalStore {
-    job: Arc<Delivery>,
-    journal: Arc<Journal>,
+    job: Arc<JobRun>,
 }
 
 impl JournalStore {
-    /// Returns `None` for a message.
-    pub(crate) fn of(job: &Arc<Delivery>) -> Option<Self> {
-        Some(Self { journal: job.journal()?.clone(), job: job.clone() })
+    pub(crate) fn of(job: &Arc<JobRun>) -> Self {
+        Self { job: job.clone() }
     }
 
-    pub(crate) fn job(&self) -> &Arc<Delivery> {
+    pub(crate) fn job(&self) -> &Arc<JobRun> {
         &self.job
     }
 
     pub(crate) fn journal(&self) -> &Journal {
-        &self.journal
+        self.job.journal()
     }
 
     fn row(&self) -> &StoredJob {
@@ -53,28 +50,34 @@ impl JournalStore {
 
     /// Does what must precede the job's code: reads the entries, and frees the places that an earlier run may have used.
     pub(crate) async fn prepare(&self, may_have_entries: bool) -> Result<()> {
-        let mut unused = Vec::new();
-        if may_have_entries {
-            unused = self.until_answered(|| self.load()).await?;
-            if !unused.is_empty() && !self.until_answered(|| self.may_use_slots()).await? {
-                unused.clear();
+        match may_have_entries {
+            true => Box::pin(self.resume()).await?,
+            false => {
+                self.journal().load_nothing();
+                self.job.reports().settle(self.journal());
             }
-        } else {
-            self.journal.load_nothing();
-        }
-        self.job.reports().settle(&self.journal);
-        let used = |all: &Entries| -> Vec<_> {
-            let granted = all.places().filter(|(_, is_granted)| *is_granted).map(|(asked, _)| asked.path());
-            granted.filter(|path| unused.binary_search(path).is_err() && !all.has_open_child(path)).collect()
-        };
-        for path in self.journal.entries(used) {
-            self.free_place(&path, None);
-            self.journal.decided(&path).await;
         }
         if let Some((_, verdict)) =
             self.job.timeout().filter(|(deadline, _)| *deadline <= self.job.context().now())
         {
-            self.journal.set_verdict(verdict);
+            self.journal().set_verdict(verdict);
+        }
+        Ok(())
+    }
+
+    async fn resume(&self) -> Result<()> {
+        let mut unused = self.until_answered(|| self.load()).await?;
+        if !unused.is_empty() && !self.until_answered(|| self.may_use_slots()).await? {
+            unused.clear();
+        }
+        self.job.reports().settle(self.journal());
+        let used = |all: &Entries| -> Vec<_> {
+            let granted = all.places().filter(|(_, is_granted)| *is_granted).map(|(asked, _)| asked.path());
+            granted.filter(|path| unused.binary_search(path).is_err() && !all.has_open_child(path)).collect()
+        };
+        for path in self.journal().entries(used) {
+            self.free_place(&path, None);
+            self.journal().decided(&path).await;
         }
         Ok(())
     }
@@ -89,15 +92,19 @@ impl JournalStore {
             entries.push((entry, time));
         };
         let position = Some(reads::each_entry(link, self.row().id(), 0, take).await?);
-        self.journal.load_for_clean_up(&entries, self.row().history().cleaned_up.map(from_millis));
-        self.journal.load(entries, News { count: self.row().row().news, position }, self.job.context().now());
+        self.journal().load_for_clean_up(&entries, self.row().history().cleaned_up.map(from_millis));
+        self.journal().load(
+            entries,
+            News { count: self.row().row().news, position },
+            self.job.context().now(),
+        );
         unused.sort_unstable();
         Ok(unused)
     }
 
     /// Does what precedes the first step of a job. Usually its entry is enough to show that the job has steps.
     pub(crate) async fn open(&self) -> Result<()> {
-        if self.row().history().has_steps || self.journal.was_opened() {
+        if self.row().history().has_steps || self.journal().was_opened() {
             return Ok(());
         }
         let open = async {
@@ -108,14 +115,14 @@ impl JournalStore {
                 self.job.read(|run| run.history().keys_until.is_some() || run.history().crashes > 0);
             if must_note { self.store_history().await } else { Ok(()) }
         };
-        self.journal.open(Box::pin(open)).await
+        self.journal().open(Box::pin(open)).await
     }
 
     /// Stores that the job has steps, unless its row or an entry shows that. After a crash, it would count as one without.
     pub(crate) async fn note_steps(&self) -> Result<()> {
         self.open().await?;
         let is_known =
-            self.row().history().has_steps || self.journal.len() > 0 || self.job.read(Run::is_finishing);
+            self.row().history().has_steps || self.journal().len() > 0 || self.job.read(Run::is_finishing);
         if is_known { Ok(()) } else { self.store_history().await }
     }
 
@@ -129,19 +136,19 @@ impl JournalStore {
         let (this, mut rows) = (self.clone(), Rows::default());
         // A retry must find a cancellation before the steps that have followed it, however soon the job fails.
         let is_progress = matches!(entry.kind(), EntryKind::Outcome | EntryKind::Wait);
-        let marks = if is_progress { self.journal.offer_cancellations() } else { Vec::new() };
+        let marks = if is_progress { self.journal().offer_cancellations() } else { Vec::new() };
         self.warn_of_running_children(&marks);
         rows.extend(marks.iter().map(|mark| self.row().journal().added(mark)));
         rows.append(self.job.rows_with(&entry));
         rows.extend(changes);
-        self.journal.offer(&entry);
+        self.journal().offer(&entry);
         self.job.context().spawn(async move {
             let is_stored = match entry.kind() {
                 EntryKind::Begun | EntryKind::Asked => Box::pin(this.commit_once(&entry, rows)).await,
                 _ => this.commit(rows).await.map(|()| true),
             };
             let is_stored = is_stored.ok();
-            marks.into_iter().chain([entry]).for_each(|entry| this.journal.decide(entry, is_stored));
+            marks.into_iter().chain([entry]).for_each(|entry| this.journal().decide(entry, is_stored));
         });
     }
 
@@ -149,7 +156,7 @@ impl JournalStore {
     pub(crate) fn free_place(&self, path: &StepPath, limit: Option<&Limit>) {
         let of_journal = self.row().journal();
         let freed = self
-            .journal
+            .journal()
             .entries(|all| all.place_of(path).map(|(asked, has)| of_journal.freed(asked, has, limit)));
         if let Some((entry, told)) =
             freed.filter(|_| !self.job.is_closed() && !self.job.read(Run::has_finished))
@@ -161,7 +168,7 @@ impl JournalStore {
     /// The same for a place that it could not come to use.
     pub(crate) fn return_place(&self, path: &StepPath) {
         let returned = self
-            .journal
+            .journal()
             .entries(|all| all.place_of(path).map(|(asked, _)| self.row().journal().returned(asked, false)));
         if let Some((entry, told)) =
             returned.filter(|_| !self.job.is_closed() && !self.job.read(Run::has_finished))
@@ -174,21 +181,21 @@ impl JournalStore {
     pub(crate) async fn take_in_signals(&self) -> Result<()> {
         let context = self.job.context();
         let caller = context.caller().ok_or_else(silo_ended)?;
-        let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal.work());
+        let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal().work());
         signals::take_in(context.link()?, Some(self.row().actor()), &wake).await
     }
 
     pub(crate) async fn admit_arrivals(&self) -> Result<()> {
         let context = self.job.context();
         let caller = context.caller().ok_or_else(silo_ended)?;
-        let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal.work());
+        let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal().work());
         lines::take_in_for(context, self.row().actor(), &wake).await.map(drop)
     }
 
     /// Takes what others have told the job. Returns false if the run has lost its claim.
     pub(crate) async fn take_news(&self) -> Result<bool> {
         let read = async {
-            let (link, own, known) = (self.job.context().link()?, self.row().row(), self.journal.news());
+            let (link, own, known) = (self.job.context().link()?, self.row().row(), self.journal().news());
             let Some(count) = self.news_if_claimed().await? else { return Ok(false) };
             if count > known.count {
                 let mut news = Vec::new();
@@ -201,12 +208,12 @@ impl JournalStore {
                     return Ok(false);
                 }
                 let position = known.position.and(Some(position));
-                self.journal.take_news(news, Some(News { count, position }));
-                self.job.set_paused(Departure::PausedJob, self.journal.is_paused());
+                self.journal().take_news(news, Some(News { count, position }));
+                self.job.set_paused(Departure::PausedJob, self.journal().is_paused());
             }
             Ok(true)
         };
-        self.journal.read_news(read).await
+        self.journal().read_news(read).await
     }
 
     /// Returns the count of the job's news, or `None` if the run has lost its claim.
@@ -224,7 +231,7 @@ impl JournalStore {
     /// Stores that the job's code has cancelled steps.
     pub(crate) async fn mark_cancelled(&self) -> Result<()> {
         self.open().await?;
-        let marks = self.journal.take_cancellations();
+        let marks = self.journal().take_cancellations();
         self.warn_of_running_children(&marks);
         if !marks.is_empty() {
             self.add_all(marks, self.row().held(None)).await?;
@@ -243,8 +250,8 @@ impl JournalStore {
                     step.as_str().replace(char::is_numeric, "")
                 )
             };
-            if (self.journal.entries(|all| all.has_open_child(&step))
-                || self.journal.undecided().iter().any(is_starting))
+            if (self.journal().entries(|all| all.has_open_child(&step))
+                || self.journal().undecided().iter().any(is_starting))
                 && self.job.context().is_first_warning(&kind())
             {
                 tracing::warn!(target: quark_core::HANDLER, id = %self.row().id(), %step,
@@ -255,14 +262,14 @@ impl JournalStore {
 
     /// Stores entries with these rows. The run is not suspended meanwhile. Returns false, and stores nothing, if it is already.
     async fn add_all(&self, entries: Vec<Entry>, mut rows: Rows) -> Result<bool> {
-        if !self.journal.offer_while_running(&entries) {
+        if !self.journal().offer_while_running(&entries) {
             return Ok(false);
         }
         rows.extend(entries.iter().map(|entry| self.row().journal().added(entry)));
         let (this, (sender, stored)) = (self.clone(), tokio::sync::oneshot::channel());
         self.job.context().spawn(async move {
             let stored = this.commit(rows).await.map(|()| true);
-            entries.into_iter().for_each(|entry| this.journal.decide(entry, stored.clone().ok()));
+            entries.into_iter().for_each(|entry| this.journal().decide(entry, stored.clone().ok()));
             drop(sender.send(stored));
         });
         stored.await.unwrap_or_else(|_| Err(silo_ended()))
@@ -272,16 +279,16 @@ impl JournalStore {
     /// the rows has failed; the run has then read its news.
     pub(crate) async fn add_offered_once(&self, entries: Vec<Entry>, mut rows: Rows) -> Result<bool> {
         let (this, (sender, stored)) = (self.clone(), tokio::sync::oneshot::channel());
-        let (now, news) = (self.job.context().now(), self.journal.news());
+        let (now, news) = (self.job.context().now(), self.journal().news());
         rows.require(self.row().journal().lacks(entries[0].key(), entries[0].number()));
         rows.extend(
-            entries
-                .iter()
-                .map(|entry| self.row().journal().added_after(&self.journal.stamped(entry, now), news.count)),
+            entries.iter().map(|entry| {
+                self.row().journal().added_after(&self.journal().stamped(entry, now), news.count)
+            }),
         );
         self.job.context().spawn(async move {
             let stored = this.send_once(&entries[0], rows).await;
-            entries.into_iter().for_each(|entry| this.journal.decide(entry, stored.clone().ok()));
+            entries.into_iter().for_each(|entry| this.journal().decide(entry, stored.clone().ok()));
             drop(sender.send(stored));
         });
         stored.await.unwrap_or_else(|_| Err(silo_ended()))
@@ -311,13 +318,13 @@ impl JournalStore {
         let is_in_time = |(queue, messages): &(Queue, Vec<StoredMessage>)| {
             messages[0].sent <= if *queue == Queue::TRANSACTIONS { admitted } else { end }
         };
-        while !self.journal.is_leaving() {
+        while !self.journal().is_leaving() {
             let fronts =
                 self.until_answered(|| link.due_messages(actor.clone(), context.now(), FRONTS)).await?;
             let Some(caller) = context.caller().filter(|_| fronts.queues.iter().any(is_in_time)) else {
                 return Ok(true);
             };
-            Wakeup::Messages.send(caller, actor.clone(), self.journal.work());
+            Wakeup::Messages.send(caller, actor.clone(), self.journal().work());
             if is_needless() {
                 break;
             }
@@ -331,7 +338,7 @@ impl JournalStore {
     pub(crate) async fn cancel_children(&self) -> Result<()> {
         let rows = self
             .row()
-            .rows(self.journal.entries(|all| children_cancelled(all, "was cancelled with its parent")));
+            .rows(self.journal().entries(|all| children_cancelled(all, "was cancelled with its parent")));
         if rows.is_empty() { Ok(()) } else { self.commit(rows).await }
     }
 
@@ -355,7 +362,7 @@ impl JournalStore {
             rows.require(self.row().journal().lacks(EntryKey::VERDICT, 0));
         }
         let is_stored = self.send_once(entry, rows).await?;
-        if is_stored || self.journal.verdict().is_some() {
+        if is_stored || self.journal().verdict().is_some() {
             return Ok(is_stored);
         }
         self.job.cancel_unclaimed();
@@ -364,7 +371,7 @@ impl JournalStore {
 
     /// Sends rows that require the absence of their entry. Returns true if they are stored, also by an earlier try whose answer was lost.
     async fn send_once(&self, entry: &Entry, rows: Rows) -> Result<bool> {
-        let before = self.journal.news().position.unwrap_or(0);
+        let before = self.journal().news().position.unwrap_or(0);
         if self.until_answered(|| self.send(rows.clone())).await? {
             return Ok(true);
         }
@@ -383,8 +390,8 @@ impl JournalStore {
             if !self.send(rows).await? && !self.take_news().await? {
                 return Ok(false);
             }
-            self.journal.offer(&entry);
-            self.journal.decide(entry, Some(true));
+            self.journal().offer(&entry);
+            self.journal().decide(entry, Some(true));
         }
         Ok(true)
     }
@@ -405,7 +412,7 @@ impl JournalStore {
         if let Some(caller) =
             context.caller().filter(|_| !outcome.as_ref().is_ok_and(|outcome| !outcome.is_stored()))
         {
-            receivers.wake(caller, None, || self.journal.work());
+            receivers.wake(caller, None, || self.journal().work());
         }
         // So no step begins after a verdict, also if its wake-up is lost. If this fails, the next answer says the same.
         if outcome == Ok(Outcome::StoredWithNews) {

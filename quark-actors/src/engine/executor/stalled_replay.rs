@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::rules::runs::Delivery;
+use crate::rules::runs::JobRun;
 use crate::rules::workflows::{Journal, StepPath};
 use crate::storage::ActorKey;
 
@@ -16,7 +16,7 @@ const STANDSTILL: Duration = Duration::from_secs(1);
 const SLOW_CODE: Duration = Duration::from_secs(10);
 
 /// Returns when the order holds up no step any more.
-pub(super) async fn watch(job: &Delivery, journal: &Journal) {
+pub(super) async fn watch(job: &JobRun, journal: &Journal) {
     let mut since = Instant::now();
     while let Some(reached) = journal.held_up_at() {
         sleep(STANDSTILL / 10).await;
@@ -33,8 +33,8 @@ pub(super) async fn watch(job: &Delivery, journal: &Journal) {
     }
 }
 
-fn warn(job: &Delivery, step: &StepPath, line: Option<String>) {
-    let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+fn warn(job: &JobRun, step: &StepPath, line: Option<String>) {
+    let (ActorKey { actor_type, actor_id }, method) = (job.stored_job().actor(), job.stored_job().method());
     let Some(line) = line else {
         if job.context().is_first_warning(&format!("order of {method}")) {
             tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %step,

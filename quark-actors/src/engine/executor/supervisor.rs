@@ -1,21 +1,24 @@
 //! Stays with a job while its method runs: suspends it when it only waits, takes its news, and ends it when it has left.
+//!
+//! A job without a time limit has nothing to watch until its journal changes, or its first check is due.
 
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::journal_store::JournalStore;
 use super::rests::Rests;
 use super::row_updates::RowUpdates;
-use super::strangers::Strangers;
-use super::supervisor::Supervisor;
-use super::{stalled_replay, suspects};
+use super::stalled_replay;
+use super::time_limits::TimeLimits;
 use crate::engine::actors::directory::Mailboxes;
 use crate::engine::jobs::reads;
+use crate::engine::runs::strangers::Strangers;
+use crate::engine::runs::suspects;
 use crate::persist::StoreLink;
 use crate::rules::runs::code::StopReason;
-use crate::rules::runs::{Delivery, Run, State};
+use crate::rules::runs::{JobRun, Run, State};
 use crate::rules::workflows::Journal;
 use crate::storage::ActorKey;
 
@@ -33,16 +36,16 @@ const BEGINNING_LOOK: Duration = Duration::from_millis(5);
 /// The iterations of an event loop that a job may need to come to its first step, as through a `gather`.
 const ITERATIONS: usize = 4;
 
-pub(crate) struct Attendant<'a> {
-    pub(crate) store: &'a JournalStore,
-    pub(crate) link: &'a StoreLink,
-    pub(crate) mailboxes: &'a dyn Mailboxes,
-    /// Lets the round of another job begin.
-    pub(crate) make_room: &'a (dyn Fn() + Sync),
+pub(super) struct Supervisor<'a> {
+    pub(super) store: &'a JournalStore,
+    pub(super) link: &'a StoreLink,
+    pub(super) mailboxes: &'a dyn Mailboxes,
+    /// Lets another job begin.
+    pub(super) make_room: &'a (dyn Fn() + Sync),
 }
 
-impl Attendant<'_> {
-    fn job(&self) -> &Delivery {
+impl Supervisor<'_> {
+    fn job(&self) -> &JobRun {
         self.store.job()
     }
 
@@ -51,8 +54,26 @@ impl Attendant<'_> {
     }
 
     /// Waits until the method has ended, or is given up. `permit` is that of a suspect.
-    pub(crate) async fn attend(&self, permit: Option<suspects::Permit>) {
-        let (job, acquitted, supervisor) = (self.job(), Notify::new(), Supervisor::new(self.store));
+    pub(super) async fn attend(&self, permit: Option<suspects::Permit>) {
+        let (job, began) = (self.job(), Instant::now());
+        let has_limit = job.time_limit().or(job.policy().timeout()).is_some();
+        if permit.is_none() && !has_limit && !job.context().options().clock.is_test_clock() {
+            tokio::select! {
+                biased;
+                () = job.until(|run| !matches!(run.state(), State::Queued | State::Running)) => {}
+                () = self.journal().stirred() => {}
+                () = sleep_until(began + FIRST_STEP) => {}
+            }
+        }
+        if job.read(|run| matches!(run.state(), State::Queued | State::Running | State::Stopping)) {
+            Box::pin(self.watch(permit, began)).await;
+        }
+        // What the method has left running gets no turn, and makes no call.
+        job.cancel(StopReason::Left);
+    }
+
+    async fn watch(&self, permit: Option<suspects::Permit>, began: Instant) {
+        let (job, acquitted, limits) = (self.job(), Notify::new(), TimeLimits::new(self.store));
         let rests = Rests::new(self.store, self.link, self.make_room, &acquitted);
         let row_updates = RowUpdates::new(self.store, self.link);
         let probation = async {
@@ -66,10 +87,12 @@ impl Attendant<'_> {
         };
         let first_step = async {
             let has_test_clock = job.context().options().clock.is_test_clock();
+            let mut began = began;
             if has_test_clock {
                 let _ = Box::pin(timeout(BUSY_HOST, self.code_begins())).await;
+                began = Instant::now();
             }
-            sleep(FIRST_STEP).await;
+            sleep_until(began + FIRST_STEP).await;
             if !self.journal().is_used() && has_test_clock {
                 let _ = timeout(BUSY_HOST, self.let_loop_run()).await;
             }
@@ -81,12 +104,12 @@ impl Attendant<'_> {
         };
         let watch = async {
             tokio::join!(
-                supervisor.keep_limits(),
+                limits.keep_limits(),
                 probation,
                 first_step,
                 self.end_when_left(),
-                self.withdraw_unless_begun(),
-                self.check_job(),
+                self.withdraw_unless_begun(began),
+                self.check_job(began),
                 self.mark_cancelled_steps(),
                 self.watch_replay(),
                 rests.attend(),
@@ -109,10 +132,8 @@ impl Attendant<'_> {
         tokio::select! {
             biased;
             () = ended => {}
-            () = supervisor.outwait_grace() => {}
+            () = limits.outwait_grace() => {}
         }
-        // What the method has left running gets no turn, and makes no call.
-        job.cancel(StopReason::Left);
     }
 
     async fn end_when_left(&self) {
@@ -123,7 +144,12 @@ impl Attendant<'_> {
     /// Never returns.
     async fn attend_clean_up(&self) {
         let children = async { drop(self.store.cancel_children().await) };
-        tokio::join!(children, self.end_when_left(), self.check_job(), std::future::pending::<()>());
+        tokio::join!(
+            children,
+            self.end_when_left(),
+            self.check_job(Instant::now()),
+            std::future::pending::<()>()
+        );
     }
 
     /// Waits until the job's actor is loaded, and its host has begun the method.
@@ -143,12 +169,12 @@ impl Attendant<'_> {
     }
 
     /// The worker then claims nothing until the host has looked at this task.
-    async fn withdraw_unless_begun(&self) {
+    async fn withdraw_unless_begun(&self, began: Instant) {
         let context = self.job().context();
         if let Some(time) =
             context.job_policy().longest_beginning.filter(|_| !context.options().clock.is_test_clock())
         {
-            sleep(time).await;
+            sleep_until(began + time).await;
             if self.job().read(Run::waits_for_host) {
                 self.job().withdraw(self.mailboxes.late_claim());
             }
@@ -175,12 +201,14 @@ impl Attendant<'_> {
 
     /// Takes the news of a running job, and cancels it once its claim is gone. If a stranger may have taken that, it goes on while it
     /// works: silos that do not see each other would otherwise take a long job from each other for ever.
-    async fn check_job(&self) {
-        let mut has_warned = false;
+    async fn check_job(&self, began: Instant) {
+        let (mut has_warned, mut began) = (false, Some(began));
         loop {
             let usual = self.job().context().job_policy().news_interval;
             let interval = if self.journal().leaves_at_next_step() { SHORT_JOB_CHECK } else { usual };
-            let _work = timeout(interval, self.journal().doubted()).await;
+            let _work =
+                timeout_at(began.take().unwrap_or_else(Instant::now) + interval, self.journal().doubted())
+                    .await;
             if Box::pin(self.store.take_news()).await != Ok(false) {
                 continue;
             }

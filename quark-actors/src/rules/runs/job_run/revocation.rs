@@ -1,27 +1,26 @@
 //! How a verdict ends a run: at once, or after the [clean-up](crate::rules::workflows) of its code.
 
-use std::sync::atomic::Ordering;
-
 use quark_core::Result;
 
-use super::{Delivery, Event, State, StopReason, stop_reason};
-use crate::rules::workflows::Journal;
+use super::JobRun;
+use crate::rules::jobs::verdicts::stop_reason;
+use crate::rules::runs::code::StopReason;
+use crate::rules::runs::run::{Ending, Event, State};
 
-impl Delivery {
+impl JobRun {
     /// Ends a job with its verdict. Code that runs is told to stop, and may clean up within its grace.
     pub(crate) fn revoke(&self) {
-        let Some((journal, verdict)) = self.journal.as_ref().and_then(|it| Some((it, it.verdict()?))) else {
-            return;
-        };
+        let (journal, interrupter) = (&self.journal, self.code.interrupter());
+        let Some(verdict) = journal.verdict() else { return };
         let (reason, only_waits) = (stop_reason(&verdict), journal.is_resting());
         let runs = self.read(|run| *run.state() == State::Running) && self.has_begun();
         // An outcome whose commit has begun is kept, and may still end the job.
         if runs && !self.code().is_committing() && journal.open_clean_up() {
             self.report(Event::Revoked(verdict));
             self.stop(reason);
-            self.stop_flag.set(false);
-            if !(only_waits && self.takes_errors.load(Ordering::SeqCst)) {
-                self.interrupt_for_clean_up(journal);
+            interrupter.set(false);
+            if !(only_waits && interrupter.prefers_errors()) {
+                self.interrupt_for_clean_up();
             }
             journal.cancel_regular_steps();
         } else if !journal.is_cleaning_up() {
@@ -33,30 +32,25 @@ impl Delivery {
         }
     }
 
-    pub(super) fn interrupt_for_clean_up(&self, journal: &Journal) {
-        if self.can_be_interrupted.load(Ordering::SeqCst) || self.code().is_in_process() {
-            journal.tell_of_cancellation(std::thread::current().id());
+    pub(super) fn interrupt_for_clean_up(&self) {
+        if self.code.interrupter().can_interrupt() || self.code.is_in_process() {
+            self.journal.tell_of_cancellation(std::thread::current().id());
         }
-        self.interrupt_host();
-    }
-
-    /// Records that an interruption would drop the code. If that only waits, its waits fail instead, so that it can clean up.
-    pub(crate) fn prefer_errors(&self) {
-        self.takes_errors.store(true, Ordering::SeqCst);
+        self.code.interrupter().interrupt();
     }
 
     /// Returns true for a cancelled job that was left within its code. An attempt that has failed has unwound that already.
     pub(crate) fn can_replay_for_clean_up(&self) -> bool {
         let is_within_code = self.read(|run| {
             let is_open =
-                matches!(run.state(), State::Queued | State::Running | State::Recording(super::Ending::Held));
+                matches!(run.state(), State::Queued | State::Running | State::Recording(Ending::Held));
             is_open && (!run.history().is_between_attempts || run.history().crashes > 0)
         });
-        is_within_code && self.journal.as_ref().is_some_and(|journal| journal.can_replay_for_clean_up())
+        is_within_code && self.journal.can_replay_for_clean_up()
     }
 
     pub(crate) fn is_cleaning_up(&self) -> bool {
-        self.journal.as_ref().is_some_and(|journal| journal.is_cleaning_up())
+        self.journal.is_cleaning_up()
     }
 
     /// Returns true once the run is cancelled, and may not even clean up.
@@ -69,8 +63,10 @@ impl Delivery {
     /// # Errors
     /// `CANCELLED` while a run with steps is unwound, and for code that has yet to learn of its job's cancellation.
     pub(crate) fn admit_request(&self, cleans_up: bool) -> Result<()> {
-        let Some(journal) = self.journal.as_ref().filter(|_| self.is_stopped()) else { return Ok(()) };
-        let is_cleaning_up = journal.is_cleaning_up();
+        if !self.is_stopped() {
+            return Ok(());
+        }
+        let (journal, is_cleaning_up) = (&self.journal, self.is_cleaning_up());
         if if is_cleaning_up { journal.refuses_request() && !cleans_up } else { journal.is_used() } {
             return Err(self.cancelled_error());
         }
@@ -81,7 +77,8 @@ impl Delivery {
     }
 
     /// Precedes the event with which the method of a job ends.
-    pub(super) fn note_end_of_code(&self, journal: &Journal) {
+    pub(super) fn note_end_of_code(&self) {
+        let journal = &self.journal;
         if journal.has_called_in_clean_up() {
             self.report(Event::CleansUp);
         }
@@ -93,11 +90,9 @@ impl Delivery {
 
     /// Has the next run complete a clean-up that the end of this silo cuts off.
     pub(super) fn note_cut_off_clean_up(&self, reason: StopReason) {
-        if let Some(journal) = self.journal.as_ref().filter(|_| reason == StopReason::EndOfDrain)
-            && journal.is_cleaning_up()
-            && journal.can_replay_for_clean_up()
+        if reason == StopReason::EndOfDrain && self.is_cleaning_up() && self.journal.can_replay_for_clean_up()
         {
-            journal.owe_clean_up();
+            self.journal.owe_clean_up();
         }
     }
 }
