@@ -33,6 +33,7 @@ struct World {
     loses_hints: AtomicBool,
     is_full: AtomicBool,
     hangs_in_deletions: AtomicBool,
+    has_batches: AtomicBool,
     commits: AtomicUsize,
     /// When each job has begun.
     runs: Mutex<Vec<Instant>>,
@@ -87,7 +88,7 @@ impl CommitStore for Connection {
     }
 
     fn batches_at_once(&self) -> Option<usize> {
-        None
+        self.0.has_batches.load(Relaxed).then_some(1)
     }
 
     fn queues(&self) -> Option<&dyn QueueStore> {
@@ -118,7 +119,7 @@ impl Chore {
 impl World {
     fn new(loses_hints: bool) -> Arc<Self> {
         let (date, began) = (SystemTime::now(), Instant::now());
-        let (is_full, hangs_in_deletions, commits, runs) = Default::default();
+        let (is_full, hangs_in_deletions, has_batches, commits, runs) = Default::default();
         let (memory, air) =
             (MemoryStore::with_clock(move || date + began.elapsed()), broadcast::Sender::new(64));
         Arc::new(Self {
@@ -127,6 +128,7 @@ impl World {
             loses_hints: loses_hints.into(),
             is_full,
             hangs_in_deletions,
+            has_batches,
             commits,
             runs,
         })
@@ -232,6 +234,29 @@ async fn urgent_tasks_whose_delay_has_ended_go_before_a_backlog() {
         sleep(SECOND / 10).await;
         assert_eq!(world.runs.lock().unwrap().len(), count + 8);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_task_and_the_claim_of_the_next_share_a_batch() {
+    let world = World::new(false);
+    for _ in 0..50 {
+        world.start(Letter::task("Chore", (1,))).await;
+    }
+    world.commits.store(0, Relaxed);
+    world.has_batches.store(true, Relaxed);
+    let _silo = world.silo(Some(1)).await;
+    sleep(2 * SECOND).await;
+    assert_eq!((world.runs.lock().unwrap().len(), world.commits.load(Relaxed)), (50, 51));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_starts_no_actor() {
+    let world = World::new(false);
+    let silo = world.silo(Some(1)).await;
+    world.start(Letter::task("Chore", (1,))).await.result::<()>(None).await.unwrap();
+    let text = quark_core::metrics::to_text(&silo.metrics());
+    let counts = |name: &str| text.lines().any(|line| line.starts_with(name) && !line.ends_with(" 0"));
+    assert!(counts("quark_stor") && !counts("quark_activation"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]

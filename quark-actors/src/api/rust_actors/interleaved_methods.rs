@@ -191,9 +191,12 @@ pub(super) async fn run_interleaved<A: Actor>(
     };
     let turns = Arc::new(assignment.turns());
     let not_stored = Arc::new(Mutex::new(None));
-    let parts = request.parts();
-    let reader = parts.as_ref().ok().cloned();
     let is_job = assignment.operation().is_some_and(|operation| operation.kind == OperationKind::Job);
+    let parts = match is_job {
+        true => Err(Error::new(ErrorKind::InvalidArgument, "a job has no caller to send parts to")),
+        false => request.parts(),
+    };
+    let reader = parts.as_ref().ok().cloned();
     let (schema, object) = (shared.schema, assignment.object().filter(|_| is_job).cloned());
     let steps = object.and_then(|object| {
         let read = move |stored| {

@@ -67,15 +67,19 @@ pub(super) async fn watched<T>(steps: Steps, method: impl Future<Output = T>) ->
         let counted = Arc::new(Counted { of_task: of_task.clone(), was_woken: AtomicBool::new(false) });
         let polled = {
             let waker = Waker::from(counted.clone());
-            let poll =
-                RunningPoll { counted: waker.clone(), of_task, before: left.send_replace(Left::Unknown) };
+            let mut poll = RunningPoll { counted: waker.clone(), of_task, before: Left::Unknown };
+            // Nobody waits for this value.
+            left.send_if_modified(|left| {
+                std::mem::swap(left, &mut poll.before);
+                false
+            });
             let code = || method.as_mut().poll(&mut Context::from_waker(&waker));
             POLL.sync_scope(poll, || steps.starter().run(code))
         };
         // A waker that is used up has set its flag before it has given up its count.
         let has_copies = Arc::strong_count(&counted) > 1;
         std::sync::atomic::fence(Ordering::Acquire);
-        if !counted.was_woken.load(Ordering::Acquire) {
+        if polled.is_pending() && !counted.was_woken.load(Ordering::Acquire) {
             left.send_replace(if has_copies { Left::OtherWaits } else { Left::OnlySteps });
         }
         polled

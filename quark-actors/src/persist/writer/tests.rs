@@ -38,7 +38,6 @@ impl Bench {
             default_state: Bytes::new(),
             max_state: 100,
             has_store: true,
-            is_task: false,
             has_reminders: true,
             save_every,
             signature: Signature::random(),
