@@ -651,7 +651,10 @@ impl Shared {
     /// for as long as that took before, and while the run passes stored steps. If it is still there then, this run takes another way.
     async fn outwait_cancellation(&self, mark: Mark) -> Result<()> {
         let (journal, mut passed) = (self.journal(), None);
-        let is_needed = journal.entries(|entries| entries.leads_to_unsettled(&self.path)) || self.cleans_up();
+        // A replay may have cancelled it after its end, and so have cut off the steps that follow it.
+        let precedes_undos = |all: &Entries| all.has_ended(&self.path) && !all.is_settled();
+        let is_needed = self.cleans_up()
+            || journal.entries(|all| all.leads_to_unsettled(&self.path) || precedes_undos(all));
         let expected = self.began + journal.entries(|entries| entries.time_until_cancellation(&self.path));
         while mark.is_cancellation()
             && !self.plan.holds_thread

@@ -256,7 +256,7 @@ async fn a_task_starts_no_actor() {
     world.start(Letter::task("Chore", (1,))).await.result::<()>(None).await.unwrap();
     let text = quark_core::metrics::to_text(&silo.metrics());
     let counts = |name: &str| text.lines().any(|line| line.starts_with(name) && !line.ends_with(" 0"));
-    assert!(counts("quark_stor") && !counts("quark_activation"), "{text}");
+    assert!(counts("db_client_operation") && !counts("quark_activation"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
