@@ -59,6 +59,7 @@ def blocking() -> None:
     assert_type(charge.using(id=7, delay=5, if_exists="replace").start(5).result(), str)
     assert_type(charge.job("charge:7:0"), quark.BlockingJobHandle[str])
     assert_type(buy.using(id=7).signal("approved"), bool)
+    assert_type(list(count.start("tea").follow()), list[quark.JobInfo])
     assert_type(nightly.start().result(), None)
     quark.Silo(membership="memory://shop", tasks=[count, charge, buy, nightly])
     assert_type(quark.start_many(charge.prepare(order) for order in (1, 2))[0].result(), str)
@@ -73,4 +74,5 @@ async def on_loop() -> None:
     assert_type(await charge(5), str)
     assert_type(await (await count.astart("tea")).result(), int)
     assert_type(await (await charge.astart(5)).result(), str)
+    assert_type([info async for info in (await charge.astart(5)).follow()], list[quark.JobInfo])
     await charge.astart("5")  # type: ignore

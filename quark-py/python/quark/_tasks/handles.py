@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any, Callable, Generic, Optional, TypeVar
 
@@ -131,6 +132,11 @@ class BlockingJobHandle(NamesJob, Generic[_Result]):
         """Returns the status with the job's times, attempts, error, progress and arguments."""
         info: JobInfo = self._handle.info()
         return info
+
+    def follow(self) -> Iterator[JobInfo]:
+        """Yields the info for each new status or progress, until the job has ended; see :meth:`JobHandle.follow`."""
+        infos: Iterator[JobInfo] = self._handle.follow()
+        return infos
 
     def steps(self) -> list[StepInfo]:
         """Returns the steps and waits that the job has stored."""

@@ -22,7 +22,7 @@ from .._actors.encoding import EMPTY, checked, result_converter
 from .._actors.parameters import untyped
 from .._actors.proxies import Startable, Target, target_of
 from .._runtime.blocked_loop import wait_for_job
-from .._runtime.errors import InvalidArgumentError
+from .._runtime.errors import InvalidArgumentError, QuarkTimeoutError
 from .._runtime.process import is_async
 from .._runtime.requests import current
 from .._runtime.types import Seconds
@@ -44,6 +44,8 @@ JobStatus = Literal["queued", "running", "waiting", "done", "refused", "failed",
 
 #: The entry of a context by which the core keeps a default ``on_failure`` from what descends from a failure handler.
 AFTER_FAILURE = "quark.after_failure"
+#: The seconds between two looks of `follow`. A worker stores the progress about as often.
+_FOLLOW_INTERVAL = 1.0
 
 
 def programs_context(stored: Any) -> dict[str, str]:
@@ -299,6 +301,39 @@ class JobHandle(NamesJob, Generic[_Result]):
         answer: Awaitable[JobInfo] = asked(self._is_awaited, self._find().info_with_arguments, _with_arguments)
         return answer
 
+    def follow(self) -> AsyncIterator[JobInfo]:
+        """Yields the job's :meth:`info` at once, and again whenever its status or progress has changed, about once a
+        second. The last one is that of its end, also after a failure: ``async for info in job.follow()``.
+
+        It is refused wherever :meth:`result` is.
+        """
+        following: Any = self._follow_on_loop() if self._is_awaited else self._follow()
+        answer: AsyncIterator[JobInfo] = following
+        return answer
+
+    def _follow(self) -> Iterator[JobInfo]:
+        job: Any = self
+        yield (info := job.info())
+        while info.ended is None:
+            problem = None
+            try:
+                job.result(_FOLLOW_INTERVAL)
+            except Exception as error:
+                problem = error
+            if _has_changed(info, info := job.info(), problem):
+                yield info
+
+    async def _follow_on_loop(self) -> AsyncIterator[JobInfo]:
+        yield (info := await self.info())
+        while info.ended is None:
+            problem = None
+            try:
+                await self.result(_FOLLOW_INTERVAL)
+            except Exception as error:
+                problem = error
+            if _has_changed(info, info := await self.info(), problem):
+                yield info
+
     def steps(self) -> Awaitable[list[StepInfo]]:
         """Returns the steps and waits that the job has stored, in the order of their first entries."""
         answer: Awaitable[list[StepInfo]] = asked(self._is_awaited, self._find().steps, step_infos)
@@ -324,6 +359,13 @@ class JobHandle(NamesJob, Generic[_Result]):
 
     def __repr__(self) -> str:
         return f"<quark.JobHandle {self.id!r}>"
+
+
+def _has_changed(old: JobInfo, new: JobInfo, problem: Optional[Exception]) -> bool:
+    """Raises the `problem` of the wait for a job's result, unless that is its timeout or the job's own failure."""
+    if problem is not None and type(problem) is not QuarkTimeoutError and new.ended is None:
+        raise problem
+    return (old.status, old.progress) != (new.status, new.progress)
 
 
 class Jobs:
