@@ -126,7 +126,28 @@ def test_a_blocking_silo_serves_a_task_that_runs_an_event_loop(quark_cluster):
         assert with_loop.start().result(LIMIT) == 1
 
 
-def test_a_call_outside_of_any_job_says_what_to_use(quark_worker):
+def test_a_test_seeds_and_reads_an_actor(quark_worker):
+    door = quark.ref(Turnstile, "door")
+    assert door.count() == 1
+    assert pass_turnstile.start("Turnstile").result(LIMIT) == 2
+    quark.enqueue(door.count)
+    quark_worker.settle()
+    assert quark.ref("Turnstile", "door").count() == 4
+
+
+@pytest.mark.parametrize("store", ["memory", "sqlite", "postgres", "redis"])
+async def test_an_async_test_reaches_the_actors_of_its_own_silos(quark_cluster, request, store, tmp_path, cluster_name):
+    own = {"memory": quark_cluster.url, "sqlite": f"sqlite:{tmp_path}/states.db"}
+    options = {"storage": own.get(store) or request.getfixturevalue(f"{store}_url"), "cluster": cluster_name}
+    door = quark.ref(Turnstile, "door")
+    with pytest.raises(quark.NoSiloError, match="Turnstile"):
+        await door.count()
+    for count, name in enumerate("ab", 1):
+        async with quark_cluster.silo(name, actors=[Turnstile], **options):
+            assert await door.count() == count
+
+
+def test_a_call_outside_of_any_job_and_test_cluster_says_what_to_use():
     @quark.task
     def direct() -> int:
         return quark.ref(Turnstile, "door").count()

@@ -134,3 +134,21 @@ def test_a_failed_check_stops_the_worker_unless_the_checks_are_skipped(app):
     command = [sys.executable, "-c", code.format(", skip_checks=True")]
     with command_for_tests.child(command=command, stderr=subprocess.STDOUT, env=None, cwd=app.folder) as worker:
         worker.wait_for("^running ")
+
+
+def test_a_test_case_seeds_and_reads_an_actor_through_a_reference(app):
+    test = """
+import quark, quark.django
+from django.test import TestCase
+from shop.actors import Cart
+
+class Carts(TestCase):
+    def test_it(self):
+        quark.ref(Cart, "ann").add()
+        self.assertEqual(quark.django.client().actor(Cart, "ann").add(), 2)
+
+    test_the_next_begins_anew = test_it
+"""
+    app.write({"shop/test_carts.py": test})
+    ended = app.python("manage.py", "test", "shop.test_carts")
+    assert ended.returncode == 0 and "Ran 2 tests" in ended.stderr, ended

@@ -61,6 +61,8 @@ class Cluster:
         self._holds_schedules = False
         clock.networks[name] = self._network
         stand_in.add(name)
+        self._clients: "dict[str, Client]" = {}
+        stand_in.clients[name] = self._own_client
 
     def silo(self, silo_id: str, **options: Any) -> "Silo":
         """Creates a silo in this cluster, to be started; takes the options of :class:`quark.Silo`.
@@ -95,6 +97,14 @@ class Cluster:
         from ._silo.asyncio_api import Client
 
         return Client(membership=self.url, **options)
+
+    def _own_client(self) -> "Client":
+        """Returns a running client with the cluster name of the newest silo."""
+        _, name = stand_in.store_of(self._name) or ("", "")
+        if name not in self._clients:
+            (client := self.client(cluster=name)).blocking.start()
+            self._clients[name] = client
+        return self._clients[name]
 
     def cut(self, one: Host, other: Host, *, one_way: bool = False) -> None:
         """Drops all messages between two hosts or, with ``one_way``, only those from ``one`` to ``other``.

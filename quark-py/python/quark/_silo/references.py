@@ -67,7 +67,7 @@ def ref(
 
     Within a task, an actor or a handler, it is a proxy of the silo that runs that code. Its calls are awaited on an
     event loop, and block elsewhere. Anywhere, it names the receiver for a transaction:
-    ``quark.sql.enqueue(connection, account.add, 5)``.
+    ``quark.sql.enqueue(connection, account.add, 5)``. A test with a cluster can call it too, to seed or read an actor.
 
     Only a transaction can reach another ``cluster``. The default is that of the running code, or else that
     of the process. The other arguments are those of :meth:`Silo.actor`.
@@ -86,10 +86,12 @@ class _RunningSilo(Unconnected):
     def connect(self) -> Any:
         context, name = requests.running_handler_context(), getattr(self._actor, "type_name", self._actor)
         if context is None or (lender := context.silo()) is None:
+            if (client := stand_in.test_client()) is not None:
+                return client if has_running_loop() else client.blocking
             raise InvalidArgumentError(
-                f"quark.ref({name}, …) reaches its actor only while a worker runs the calling code. Start the task "
-                "instead of calling it, and run its threads with contextvars.copy_context().run; "
-                "outside of tasks and actors, use client.actor(…) of a quark.Client"
+                f"quark.ref({name}, …) reaches its actor only in code that a worker runs, and in a test with "
+                "quark_worker. Start the task instead of calling it, and run its threads with "
+                "contextvars.copy_context().run; elsewhere, use client.actor(…) of a quark.Client"
             )
         self._check_cluster(context)
         silo = _Awaited(lender) if has_running_loop() else _Blocking(lender)

@@ -31,6 +31,10 @@ _ids: Dict[str, Dict[Tuple[str, ...], str]] = {}
 _for_all: List[str] = []
 #: By the name of a test cluster, what stops the actors that its fixture runs.
 _stops: Dict[str, Callable[[], None]] = {}
+#: Likewise, what returns the running client through which a test itself uses ``quark.ref``.
+clients: Dict[str, Callable[[], Any]] = {}
+#: Returns that of a framework's running test, which creates its cluster only on demand.
+client_of_framework: Callable[[], Any] = lambda: None  # noqa: E731
 
 
 @contextlib.contextmanager
@@ -64,8 +68,13 @@ def test_cluster() -> Optional[str]:
     return next((name for name in (clock.cluster.get(), *reversed(_for_all)) if name in _held), None)
 
 
+def test_client() -> Any:
+    """Returns the client for the code of a test; None outside of tests."""
+    return client_of_framework() or clients.get(test_cluster() or "", lambda: None)()
+
+
 def current() -> Optional[str]:
-    """The same, if that stands in."""
+    """Returns the name of the running code's test cluster, if that stands in."""
     if (cluster := test_cluster()) is None:
         return None
     return None if any(native.stores_in_postgres for native in process.running_in(cluster)) else cluster
@@ -145,6 +154,7 @@ def remove(cluster: str) -> None:
     _held.pop(cluster, None)
     _stores.pop(cluster, None)
     _ids.pop(cluster, None)
+    clients.pop(cluster, None)
 
 
 def any_of(cluster: str) -> _quark.SiloOrClient:

@@ -10,7 +10,7 @@ from typing import Any, Callable, Optional
 from asgiref.sync import async_to_sync, sync_to_async
 
 from .._runtime.process import has_running_loop
-from .._sql import eager_store
+from .._sql import eager_store, stand_in
 from .._tasks import eager
 from . import _connections, _internals, _project, _test_cases
 
@@ -56,8 +56,9 @@ def _options() -> "contextlib.AbstractContextManager[dict[str, Any]]":
 
 
 def install() -> None:
-    """Has Quark follow ``QUARK["eager"]``."""
+    """Has Quark follow ``QUARK["eager"]``, and gives ``quark.ref`` the client of a ``TestCase``."""
     eager_store.of_framework = _test_cases.eager_store
+    stand_in.client_of_framework = _test_cases.client
     eager.host = _Host()
 
 
