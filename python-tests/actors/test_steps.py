@@ -386,6 +386,15 @@ async def test_outside_of_a_job_a_step_is_an_error():
         quark.step("ask", work, "ask")
 
 
+def test_a_workflow_that_is_called_directly_says_to_start_it():
+    @quark.task
+    def direct() -> None:
+        quark.step("ask", work, "ask").blocking()
+
+    with pytest.raises(RuntimeError, match="this task was called directly; start it instead"):
+        direct()
+
+
 @pytest.mark.parametrize(("result", "problem"), [(threading.Lock(), "has run, but.*cannot be stored"), ("x" * (2 << 20), "has failed.*max_state")], ids=["lock", "large"])
 async def test_a_result_that_can_never_be_stored_is_not_made_again(quark_cluster, result, problem):
     async def script(self):

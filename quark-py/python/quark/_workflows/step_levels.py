@@ -13,7 +13,7 @@ from .._actors.interleaving import View
 from .._actors.retries import final
 from .._fence.cancellation import is_about_to_be_cancelled
 from .._runtime.errors import CallCancelledError
-from .._runtime.owner import running, running_step
+from .._runtime.owner import direct_call, running, running_step
 from .._runtime.requests import current
 from .unawaited import Unawaited
 
@@ -468,7 +468,9 @@ def current_level(what: str) -> Level:
     view = _job_view()
     if view is None:
         ticket = getattr(running.get(), "ticket", None)
-        if ticket is None:
+        if ticket is None and direct_call.get() is not None:
+            advice = "and this task was called directly; start it instead, in a test with the fixture quark_worker"
+        elif ticket is None:
             advice = (
                 "and this code is none; give the method @quark.job, and enqueue it, or give the function "
                 "@quark.task, and start it"
