@@ -352,6 +352,49 @@ async def test_in_a_browser_a_growing_queue_leads_to_the_line_of_a_failure_which
         await backoff.result(LIMIT)
 
 
+@quark.task(retry=ONCE)
+def invite_all(users: list[str]) -> None:
+    for user in users:
+        quark.step(user, invite, user).blocking()
+
+
+#: The words of the arguments that stand on two lines.
+BROKEN_WORDS = """[...document.querySelectorAll('td.arguments code')]
+    .flatMap(code => [...code.childNodes]).filter(node => node.data)
+    .flatMap(node => [...node.data.matchAll(/\\w+/g)].filter(({ 0: word, index }) => {
+        const range = new Range();
+        range.setStart(node, index), range.setEnd(node, index + word.length);
+        return range.getClientRects().length > 1;
+    }).map(([word]) => word))"""
+
+
+@in_browser
+async def test_in_a_browser_children_fold_under_their_parent_and_count_as_one_problem(storage, tmp_path):
+    users = ["annabella", "bartholomew", "christopher", "dorothea", "engelbert", "friederike", "gwendolyn"]
+    rows = "document.querySelectorAll('.jobs td:first-child').length"
+    with office_on(storage, [invite, invite_all]) as office:
+        addresses.update(dict.fromkeys(users[:-1], "an address"))
+        await asyncio.to_thread(lambda: failed(invite_all.start(users)))
+        async with Browser(tmp_path / "browser") as browser:
+            tab = await browser.open(office.link)
+            await tab.command(
+                "Emulation.setDeviceMetricsOverride", width=1280, height=900, deviceScaleFactor=1, mobile=False
+            )
+            await sees(tab, "gwendolyn")
+            assert await tab.value(BROKEN_WORDS) == []
+            assert await tab.value("document.querySelector('.total.bad').innerText") == "1"
+            await click(tab, "nav a", "Jobs")
+            await sees(tab, "children here: 6 done, 1 failed")
+            assert await tab.value(rows) == 1
+            await click(tab, "button.fold")
+            await tab.until(f"{rows} == 8")
+            await click(tab, "button.fold")
+            await click(tab, "main nav a", "done")
+            await tab.until(f"location.hash == drawnAddress && {rows} == 1 && !document.querySelector('td.arguments')")
+            await tab.value("location.hash = '#/jobs?type=invite'")
+            await tab.until(f"{rows} == 7")
+
+
 def failed_after_approval():
     gate.set()
     job = hire.start("ann")
