@@ -147,7 +147,9 @@ def test_a_long_error_is_shortened_in_the_line_of_its_task_and_in_the_list():
         with pytest.raises(quark.JobFailed):
             chores.fails_at_length.start().result(LIMIT)
         one.wait_for(r"fails_at_length failed for good: ValueError: x{900,1000} … \(\d+ bytes left out\) … x+; retry")
-        assert re.search(r"ValueError: x{200,300} …$", run("jobs", "list").stdout, re.MULTILINE)
+        listed = run("jobs", "list").stdout
+        assert re.search(r"ValueError: x{200,300} …$", listed.replace("\n" + " " * 8, ""), re.MULTILINE)
+        assert max(map(len, listed.splitlines())) == 120 and re.search(r"^fails_at_length:\S+  failed$", listed, re.M)
 
 
 def test_status_names_the_task_whose_jobs_do_not_fit():

@@ -2,6 +2,7 @@
 
 import itertools
 import sys
+import textwrap
 from collections.abc import Iterable
 from typing import Optional
 
@@ -17,23 +18,23 @@ from .output import time_text
 MOST = 20
 #: The characters of an error, and those of arguments or of a progress.
 _LONGEST_ERROR, _LONGEST_VALUE = 300, 80
-_HEADINGS = ("JOB", "METHOD", "STATUS", "SENT", "ENDED", "TOOK", "ATTEMPT", "ARGUMENTS", "ERROR AND REMARKS")
+#: The columns of a line in a pipe or a file.
+_WIDTH = 120
 
 
 def print_jobs(options: Options, store: _quark.Store, admin: Admin) -> int:
     """Returns the number of the jobs that it has printed."""
     if options.json:
         return output.print_json(row.fields() for row in rows_of(admin._native, _all(options, store, admin)))
-    if not sys.stdout.isatty():
-        return output.print_table(_HEADINGS, map(_cells, rows_of(admin._native, _all(options, store, admin))), ())
-    jobs, has_more = (_all(options, store, admin), False) if options.all else _first(options, store, admin)
+    lists_all = options.all or not sys.stdout.isatty()
+    jobs, has_more = (_all(options, store, admin), False) if lists_all else _first(options, store, admin)
     count = 0
     for row in rows_of(admin._native, jobs):
         print(*_lines(row), sep="\n")
         count += 1
     if has_more:
         print(f"\nthese are {MOST} jobs of more; --all lists all, and a filter such as --status failed finds some")
-    elif count == 0:
+    elif count == 0 and sys.stdout.isatty():
         print("no jobs")
     return count
 
@@ -57,22 +58,23 @@ def _first(options: Options, store: _quark.Store, admin: Admin) -> tuple[list[Jo
 
 
 def _lines(row: JobRow) -> list[str]:
-    """An id is too long for a column of a terminal, and must stay whole to be copied."""
+    """An id is too long for a column, and must stay whole to be copied. Its line has the status too, for ``grep``."""
     job = row.job
     facts = [
-        f"{job.status:<9} {time_text(job.ended or job.sent)}",
+        time_text(job.ended or job.sent),
         row.duration is not None and time_taken(row.duration),
         (job.attempt or 0) > 1 and f"attempt {job.attempt}",
         f"{job.method}({_cut(row.arguments, _LONGEST_VALUE).removeprefix('[').removesuffix(']')})",
     ]
     details = ["  ".join(fact for fact in facts if fact), *_remarks(row)]
-    return [output.printable(job.id), *(output.fitting(output.printable(f"    {line}")) for line in details)]
+    return [output.printable(f"{job.id}  {job.status}"), *(_indented(output.printable(line)) for line in details)]
 
 
-def _cells(row: JobRow) -> tuple[str, ...]:
-    job, arguments = row.job, _cut(row.arguments, _LONGEST_VALUE) or "-"
-    times = time_text(job.sent), time_text(job.ended), time_taken(row.duration)
-    return job.id, job.method, job.status, *times, str(job.attempt or "-"), arguments, "; ".join(_remarks(row))
+def _indented(text: str) -> str:
+    """A terminal gets as much as fits on one line, and a pipe all of it on several."""
+    if sys.stdout.isatty() or len(text) + 4 <= _WIDTH:
+        return output.fitting(f"    {text}")
+    return textwrap.fill(text, _WIDTH, initial_indent=" " * 4, subsequent_indent=" " * 8, break_on_hyphens=False)
 
 
 def _remarks(row: JobRow) -> list[str]:
