@@ -136,6 +136,13 @@ def test_a_failed_check_stops_the_worker_unless_the_checks_are_skipped(app):
         worker.wait_for("^running ")
 
 
+def test_until_empty_ends_the_worker_when_its_jobs_are_done(app):
+    job = app.view("from shop.tasks import is_fork; print(is_fork.start().id)").splitlines()[0]
+    ended = app.python("manage.py", "quark", "--until-empty")
+    assert ended.returncode == 0, ended
+    assert app.view(f"import quark; print(quark.find_job({job!r}).status())") == "done"
+
+
 def test_a_test_case_seeds_and_reads_an_actor_through_a_reference(app):
     test = """
 import quark, quark.django

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
+use quark_actors::Clock;
 use quark_actors::catalog::{self, Filter, Selected};
 use quark_actors::jobs::JobId;
 use quark_actors::storage::ActorKey;
@@ -14,6 +15,7 @@ use crate::actors::jobs::{job_row, open_for_program};
 use crate::base::errors::OrRaise as _;
 use crate::commands::check::Check;
 use crate::commands::state_command::Store;
+use crate::silos::silo_or_client::SiloOrClient;
 
 /// The job, its retries, its cause, whether it has sent undos, its number, the encoding, and the arguments.
 type SelectedRow<'py> = (Py<PyAny>, u32, String, bool, u64, String, Bound<'py, PyBytes>);
@@ -107,6 +109,19 @@ impl Admin {
     /// Returns JSON.
     fn backlog(&self, py: Python<'_>) -> PyResult<String> {
         self.run(py, |admin| async move { Ok(json(&admin.backlog().await?)) })
+    }
+
+    /// Asks through the store of a silo, which has its credentials. One that does not run cannot tell, so it may have work.
+    #[staticmethod]
+    fn has_work(
+        py: Python<'_>,
+        silo: &SiloOrClient,
+        types: BTreeMap<String, Option<String>>,
+        queues: Vec<String>,
+    ) -> PyResult<bool> {
+        let Some((_, store)) = silo.with_store(py) else { return Ok(true) };
+        let admin = Self(catalog::Admin::of(&store, Clock::default()));
+        admin.run(py, |admin| async move { admin.has_work(&catalog::Share { types, queues }).await })
     }
 
     /// Returns JSON.

@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::actions::{Action, ActionOptions, Batch};
 use super::backlog::Backlog;
 use super::check::Check;
+use super::due_work::Share;
 use super::schedules::{self, Schedule};
 use super::selection::{Filter, Selection};
 use crate::api::jobs::{JobId, JobInfo};
@@ -74,6 +75,11 @@ impl Admin {
     /// Counts the jobs that wait for a worker or at a limit.
     pub async fn backlog(&self) -> Result<Backlog> {
         Backlog::read(&self.link).await
+    }
+
+    /// Returns true if a message for a worker is due, or one of its jobs is ready, waits at a limit, or runs anywhere.
+    pub async fn has_work(&self, share: &Share) -> Result<bool> {
+        share.has_work(&self.link).await
     }
 
     /// Returns the newest running jobs. Those of a silo that has crashed stay so until another silo takes them.

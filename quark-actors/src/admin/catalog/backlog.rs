@@ -91,7 +91,7 @@ impl Backlog {
 }
 
 /// Returns the jobs at the fronts of these lines, each with the time of its request.
-async fn first_waiters(link: &StoreLink, lines: &[AtLimit]) -> Result<Vec<(JobId, SystemTime)>> {
+pub(super) async fn first_waiters(link: &StoreLink, lines: &[AtLimit]) -> Result<Vec<(JobId, SystemTime)>> {
     let (mut jobs, mut room) = (BTreeMap::new(), MAX_AT_LIMITS);
     for line in lines {
         let mut pages = Pages::of(link, &line.actor, Queue::ASKING);

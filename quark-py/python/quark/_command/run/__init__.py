@@ -40,6 +40,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("words", metavar="MODULE", nargs="+", help="a module, a file, or MODULE:NAME")
     sub.add_argument("--reload", action="store_true", help="restart when a Python file changes")
+    sub.add_argument("--until-empty", action="store_true", help="exit when none of its jobs is ready or running; delayed and waiting ones stay in the store")
     sub.add_argument("--workers", metavar="N", type=count, default=1, help="run N silos, each in a process (default: 1)")
     sub.add_argument("--queue", metavar="NAME", dest="queues", action="append", default=[], help="run only the jobs of this queue; may be repeated")
     sub.add_argument("--max-tasks", metavar="N", type=count, help="the tasks that each process runs at once (default: 8)")
@@ -77,6 +78,8 @@ def run(options: Options) -> int:
 
     if options.max_memory is not None and options.pool == "thread":
         raise options.refused("--max-memory needs --pool process, because threads share their memory")
+    if options.until_empty and options.reload:
+        raise options.refused("--until-empty does not go with --reload, which keeps running")
     if options.pool != "thread" and not hasattr(os, "fork"):
         raise options.refused(f"--pool {options.pool}: this system cannot fork; use --pool thread")
     origin, foreign = processes.Origin(), hazards.descriptors()
@@ -95,7 +98,7 @@ def run(options: Options) -> int:
         if is_supervised:  # A worker that restarts keeps its id.
             shared.setdefault("silo_id", launch.other_id)
         queues = [name for given in options.queues for name in given.split(",")]
-        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, options.pool, options.max_memory, options.reload, launch)
+        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, options.pool, options.max_memory, options.reload, options.until_empty, launch)
         silos = [_variables(options, dict(shared), index) for index in range(options.workers)]
         if is_supervised:
             logs.set_up(options.verbose)

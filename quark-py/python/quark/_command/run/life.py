@@ -14,8 +14,9 @@ import time
 from types import FrameType
 from typing import Any, Callable, NamedTuple, NoReturn, Optional
 
+from ... import _quark
 from ..._runtime import unwinding
-from ..._runtime.errors import NotRunningError
+from ..._runtime.errors import NotRunningError, QuarkError
 from ..._silo import local_cluster, stores
 from ..._silo.asyncio_api import Silo
 from ..._silo.base import DEFAULT_DRAIN, LIMITED_DRAIN
@@ -31,6 +32,11 @@ STARTED, STOPPING = "READY=1", "STOPPING=1"
 DRAIN = "DRAIN="
 #: Repeated for a supervisor while a stop waits for a commit, which takes none of that time.
 COMMITTING = "COMMITTING=1"
+#: Tells a supervisor that the work is done, so that all its workers stop.
+EMPTY = "EMPTY=1"
+#: A store counts as empty after this many looks without work, with these seconds between them. One look is no snapshot,
+#: and a new silo has yet to give the schedules that are due their jobs.
+_EMPTY_LOOKS, _EMPTY_INTERVAL = 8, 0.25
 #: Seconds between two looks whether the silo is ready.
 _POLL = 0.02
 #: Seconds between two looks whether it can still run tasks.
@@ -67,12 +73,17 @@ def own_tasks(options: dict[str, Any]) -> list[str]:
 class Life:
     """Created on the event loop, with the options of the silo."""
 
-    def __init__(self, options: dict[str, Any], manager: Manager) -> None:
+    def __init__(self, options: dict[str, Any], manager: Manager, until_empty: bool) -> None:
         self._tell, self._supervisor, self._greets = manager.tell, manager.supervisor, manager.greets
         self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
         self._handled = [*(options.get("handlers") or ()), *["*"] * (options.get("handler") is not None)]
         self._storage = options.get("storage") or "memory://"
         self.has_lasting_store = not (isinstance(self._storage, str) and self._storage.startswith("memory:"))
+        if until_empty and not (self.has_lasting_store and isinstance(self._storage, str)):
+            problem = "--until-empty needs tasks or actors, and a store in SQLite, PostgreSQL or Redis"
+            raise UsageError(problem, "quark run")
+        self._until_empty, self._queues = until_empty, list(options.get("queues") or ())
+        self._queue_of = {**dict.fromkeys(self._types), **{task.name: task.queue for task in options["tasks"]}}
         self._tasks = own_tasks(options) or [task.name for task in options["tasks"]]
         self._work = own_tasks(options) or [f"the queue {queue}" for queue in options.get("queues") or ()]
         self.longest_grace: float = max((task._definition.grace or 0 for task in options["tasks"]), default=0)
@@ -122,7 +133,7 @@ class Life:
             # One grace is for the tasks that are cut off, and one for the end of the pool's processes.
             self._tell(f"{DRAIN}{self._limit + 2 * self.longest_grace:f} ")
         starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(self._leave.wait())
-        finding = asyncio.ensure_future(self._replace_for_new_tasks(starting))
+        finding = asyncio.ensure_future(self._watch_store(starting))
         try:
             await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)
             if starting.done():
@@ -156,13 +167,30 @@ class Life:
             elif os.getppid() != self._parent and time.monotonic() >= end:
                 processes.abort(1)
 
-    async def _replace_for_new_tasks(self, starting: "asyncio.Future[None]") -> None:
-        """A silo's tasks are fixed at its start. No running job is cut off for this."""
-        if find_new_tasks is None or not self.has_lasting_store:
-            return
+    async def _watch_store(self, starting: "asyncio.Future[None]") -> None:
+        """Ends the worker when the store has jobs of a task that it lacks, or with ``--until-empty`` no work."""
         await asyncio.wait([starting])
-        while not (tasks := await asyncio.to_thread(find_new_tasks)):
-            await asyncio.sleep(_CHECK)
+        empty_looks = 0
+        while self.has_lasting_store and (find_new_tasks or self._until_empty):
+            if find_new_tasks and (tasks := await asyncio.to_thread(find_new_tasks)):
+                return await self._replace_for_new_tasks(tasks)
+            empty_looks = empty_looks + 1 if self._until_empty and await self._is_empty() else 0
+            if empty_looks == _EMPTY_LOOKS:
+                log.info("no job is ready or running, so this worker stops")
+                self._tell(EMPTY)
+                return self._leave.set()
+            await asyncio.sleep(_EMPTY_INTERVAL if empty_looks else _CHECK)
+
+    async def _is_empty(self) -> bool:
+        """A store that is away may have work. The silo reports its trouble."""
+        native = self.silo._native
+        with contextlib.suppress(QuarkError):
+            if not native.running_tasks():
+                return not await asyncio.to_thread(_quark.Admin.has_work, native, self._queue_of, self._queues)
+        return False
+
+    async def _replace_for_new_tasks(self, tasks: list[Any]) -> None:
+        """A silo's tasks are fixed at its start. No running job is cut off for this."""
         text = "%s has jobs, but was not imported at the start, so this worker starts again when its jobs have ended"
         log.warning(f"{text} (hint: import it in a tasks.py)", ", ".join(task.name for task in tasks))
         native, end = self.silo._native, time.monotonic() + _PATIENCE

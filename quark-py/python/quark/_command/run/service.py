@@ -36,6 +36,7 @@ class Service(NamedTuple):
     #: In bytes.
     max_memory: Optional[int]
     reloads: bool
+    until_empty: bool
     launch: Launch
 
     def run(self, manager: Manager, foreign: "set[hazards.Descriptor]") -> int:
@@ -79,7 +80,7 @@ class Service(NamedTuple):
                 options["drain"] = LIMITED_DRAIN
             if of_pool is not None and not all(task._definition.method.is_async for task in options["tasks"]):
                 options["labels"] = {**(options.get("labels") or {}), "quark.pool": "process"}
-            life = Life(options, manager)
+            life = Life(options, manager, self.until_empty)
             with contextlib.ExitStack() as pool:
                 if of_pool is not None:
                     await self._start_pool(life, options, of_pool, pool)

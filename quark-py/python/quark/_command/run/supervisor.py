@@ -16,7 +16,7 @@ from ... import _quark
 from ..._silo.base import LIMITED_DRAIN
 from .. import suggestions
 from ..silo import SIGNAL_DEBOUNCE
-from .life import COMMITTING, DRAIN, STARTED, STOPPING
+from .life import COMMITTING, DRAIN, EMPTY, STARTED, STOPPING
 from .logs import log
 from .service import Service, tell_systemd
 from .sources import Sources
@@ -59,6 +59,9 @@ class _Worker:
     def has_started(self) -> bool:
         self._listen()
         return STARTED in self._said
+
+    def has_found_no_work(self) -> bool:
+        return EMPTY in self._said
 
     def ended_for(self) -> Optional[float]:
         """Returns the seconds since its end was noticed; None while it runs."""
@@ -114,17 +117,17 @@ class Supervisor:
         self._signalled_at: Optional[float] = None
 
     def run(self) -> int:
-        """Returns the exit code: after a signal, or if the first start fails without ``--reload``."""
+        """Returns the exit code: after a signal, when ``--until-empty`` finds no work, or if the first start fails without ``--reload``."""
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, self._signalled)
         signal.signal(signal.SIGHUP, self._hung_up)
         try:
             while self._signalled_at is None:
-                failure = self._serve()
+                code = self._serve()
                 self._stop_all()
-                if failure is not None and self._sources is None:
-                    return failure
-                if failure is not None:
+                if code is not None and self._sources is None:
+                    return code
+                if code is not None:
                     log.error("the program does not start; waiting for a change")
                     while not self._is_interrupted():
                         time.sleep(_POLL)
@@ -134,12 +137,14 @@ class Supervisor:
                 worker.process.kill()
 
     def _serve(self) -> Optional[int]:
-        """Runs the workers until a signal or a change. Returns an exit code if one of them does not start."""
+        """Runs the workers until a signal or a change. Returns an exit code if one of them does not start, or finds no work."""
         self._workers = [self._start(index, greets=index == 0) for index in range(len(self._silos))]
         is_up, self._failed = False, {}
         while not self._is_interrupted():
             for index, worker in enumerate(self._workers):
                 ended_for = worker.ended_for()
+                if worker.has_found_no_work():
+                    return 0
                 if ended_for is not None and not is_up and not worker.has_started():
                     return max(worker.process.returncode, 1)
                 self._attend(index, worker)
