@@ -127,7 +127,7 @@ EDITS = {
     "rename the wait": '"period [02]" is new',
     "kind of wait": None,
     "skip in a branch": '"receipt [02]" has if_past.*beside other branches',
-    "skip the renamed wait": '"card 3" is new.*"month [02]".*restore the old steps',
+    "skip the renamed wait": '"card 3" is new.*"month [02]".*Restore the old steps',
 }
 
 
@@ -194,7 +194,7 @@ async def test_a_held_job_is_a_problem_that_only_a_forced_retry_or_a_fix_ends(qu
     problems = Admin(quark_cluster.url).jobs(status="problem")
     async with quark_cluster.silo("a", tasks=[subscription("remove the wait", [2])]) as silo:
         await quark_cluster.advance(days=1)
-        with pytest.raises(quark.HandlerFailedError, match=f"{job} is held.*retry --force"):
+        with pytest.raises(quark.HandlerFailedError, match=f"{job} is held.*give an added one if_past"):
             await quark_cluster.settle()
         for action in (problems.dismiss, problems.run_again):
             assert (await asyncio.to_thread(action)).done == 0
@@ -225,7 +225,7 @@ async def test_the_command_shows_a_held_job_without_denying_its_retry(quark_clus
         await quark_cluster.advance(days=1)
     shown = await asyncio.to_thread(printed, "jobs", "show", job.id, "--storage", url, "--cluster", "quark")
     assert "no retry" not in shown
-    assert "even if it was only renamed" in shown
+    assert "Restore the old steps, or give an added one if_past." in shown
 
 
 async def test_a_held_job_can_be_cancelled_and_then_sends_its_undos(quark_cluster):

@@ -85,7 +85,7 @@ async def test_a_step_calls_a_handler_without_its_key_and_no_other_call_loses_on
     gates = quark_cluster.silo("gates", handlers={"Gate": handle})
     async with gates, quark_cluster.silo("a", tasks=[pass_turnstile, with_own_key]):
         assert await (await pass_turnstile.astart("Gate")).result(LIMIT) == 7
-        with pytest.raises(quark.JobFailed, match="only actors take calls with a key"):
+        with pytest.raises(quark.JobFailed, match=r"only actors take calls with a key(?!; a static list)"):
             await (await with_own_key.astart()).result(LIMIT)
     assert encodings == ["json"]
 

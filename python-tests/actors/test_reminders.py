@@ -189,7 +189,7 @@ def test_a_reminder_that_keeps_ending_its_process_is_set_aside(tmp_path: Path):
     ended = [run_child(program, args=[url, "start"])]
     while ended[-1].returncode == 7 and len(ended) < 200:  # Crashes count once the reminder is 2 s late.
         ended.append(run_child(program, args=[url, "go on"]))
-    assert ended[-1].stdout == "its silo ended during 5 calls in a row\n", ended[-1]
+    assert ended[-1].stdout == "its worker has crashed during 5 calls in a row\n", ended[-1]
     assert len(ended) > 5
 
 

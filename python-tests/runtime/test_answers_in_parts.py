@@ -74,6 +74,17 @@ async def test_a_method_that_yields_is_read_with_async_for(silo: quark.Silo) -> 
         assert await client.actor("Chat", "ann").lines() == ["hello", "none", "many", "hi"]
 
 
+@pytest.mark.slow
+async def test_a_stream_whose_silo_is_gone_says_so_although_another_serves_the_type(quark_cluster: Any) -> None:
+    async with quark_cluster.silo("a", actors=[Chat]) as first, quark_cluster.client() as client:
+        parts = client.actor(Chat, "ann").wait(False).__aiter__()
+        assert await parts.__anext__() == "ready"
+        quark_cluster.kill(first)
+        async with quark_cluster.silo("b", actors=[Chat]):
+            with pytest.raises(quark.ConnectionLostError, match="silo a has left the cluster during its stream"):
+                await parts.__anext__()
+
+
 async def test_turns_go_on_beside_parts(silo: quark.Silo) -> None:
     ann = silo.actor(Chat, "ann")
     followed = []

@@ -443,7 +443,7 @@ async fn a_job_begins_again_after_each_stop_and_is_set_aside_after_five_crashes(
         drop(silo);
         silo = world.silo(&format!("silo-{run}")).await;
     }
-    assert_error(world.settle(&silo).await, ErrorKind::HandlerFailed, "its silo ended during 5 runs");
+    assert_error(world.settle(&silo).await, ErrorKind::HandlerFailed, "has crashed during 5 runs");
     let attempts: Vec<_> = world.stage.runs_of("job").into_iter().map(|(attempt, _)| attempt).collect();
     assert_eq!(attempts, [1, 1, 1, 1, 1, 1, 1, 1, 2, 3, 4, 5]);
     assert_eq!(read(&silo, "ann").await, ["job began"]);

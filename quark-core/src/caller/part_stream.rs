@@ -294,6 +294,17 @@ impl PartStream {
         if transient.contains(&error.kind()) && since.elapsed() < RETRY_WINDOW {
             return Ok(());
         }
+        let error = match &self.state {
+            // Other silos may serve the type, but only this one had the stream.
+            StreamState::Open(source) if error.kind() == ErrorKind::NoSilo => Error::new(
+                ErrorKind::ConnectionLost,
+                format!(
+                    "silo {} has left the cluster during its stream; call again for a new one",
+                    source.silo
+                ),
+            ),
+            _ => error,
+        };
         StreamEnd::from(Err(error)).into_result(self.count).map(drop)
     }
 

@@ -11,6 +11,7 @@ use crate::ring::HashRing;
 use crate::silo_info::drain_announcement::Drain;
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
+use crate::types::error::Error;
 use crate::types::names::SiloId;
 
 /// The members of the cluster, as known to one observer.
@@ -164,6 +165,19 @@ impl View {
     pub fn has_handler(&self, actor_type: &str) -> bool {
         let mut serving = self.ring(actor_type).silos().filter_map(|id| self.silo(id.as_str()));
         !self.has_actors(actor_type) && serving.any(|silo| silo.actor_types.is_some() || silo.is_original())
+    }
+
+    /// The error for a type that [has a handler](Self::has_handler). `only_actors` says what that cannot do. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn no_actors(&self, actor_type: &str, only_actors: &str) -> Error {
+        let is_untold = self.silos().any(|silo| silo.is_original());
+        let remark = if is_untold { "; a static list names no actors to a client" } else { "" };
+        Error::invalid(
+            "actor_type",
+            actor_type,
+            &format!("has a handler, and only actors {only_actors}{remark}"),
+        )
     }
 
     /// The ranges that a silo owns, as the [`Drain`] that would keep them.

@@ -127,7 +127,7 @@ fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<Box<E
     if router.view().has_handler(&envelope.actor_type) {
         return match envelope.of_step {
             true => Ok(envelope.clone().into()),
-            false => Err(key_for_handler(&envelope.actor_type)),
+            false => Err(key_for_handler(router, &envelope.actor_type)),
         };
     }
     Ok(Envelope { encoding: key.behind(&envelope.encoding), ..envelope.clone() }.into())
@@ -137,10 +137,8 @@ async fn attempt(router: &Router, request: Result<Box<Envelope>>, left: Duration
     router.call(request?, Some(left)).await.and_then(|mut response| response.take_result())
 }
 
-pub(crate) fn key_for_handler(actor_type: &str) -> Error {
-    let problem =
-        "has a handler, and only actors take calls with a key; a static list names no actors to a client";
-    Error::invalid("actor_type", actor_type, problem)
+pub(crate) fn key_for_handler(router: &Router, actor_type: &str) -> Error {
+    router.view().no_actors(actor_type, "take calls with a key")
 }
 
 /// A call with a key that reports to a callback.

@@ -665,7 +665,7 @@ impl Router {
             && !self.actors.iter().any(|run| run == actor_type)
         {
             // The caller's view had actors of this type. Its next attempt decides by a newer one.
-            let error = Error::new(ErrorKind::NoHandler, key_for_handler(actor_type).message());
+            let error = Error::new(ErrorKind::NoHandler, key_for_handler(self, actor_type).message());
             return self.engine.refuse(request, error);
         }
         let anywhere = request.envelope().anywhere || !self.placements.is_by_ring(actor_type);

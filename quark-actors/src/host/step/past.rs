@@ -175,7 +175,7 @@ impl Shared {
             _ if self.is_strict() || skips > 0 => {
                 let missing = journal.oldest_unreached(&self.path.outer()).unwrap_or_else(|| newest.clone());
                 let reason = format!(
-                    "\"{}\" is new, but the replay has not reached the stored step \"{missing}\". After a deploy, restore the old steps, or give an added one if_past. Other causes are data that are read outside of a step, and a step in `finally` or `except` before a retry. `quark jobs retry --force` runs it, even if it was only renamed",
+                    "\"{}\" is new, but the replay has not reached the stored step \"{missing}\". The cause is a deploy, data read outside of a step, or a step in `finally` or `except` before a retry. Restore the old steps, or give an added one if_past.",
                     self.path
                 );
                 self.hold(reason).await?;

@@ -555,7 +555,7 @@ impl Run {
         let reason = if *crashes >= MAX_CRASHES {
             let doubt =
                 if self.kind == OperationKind::Job { ", which other jobs may have caused" } else { "" };
-            format!("its silo ended during {MAX_CRASHES} {runs} in a row{doubt}")
+            format!("its worker has crashed during {MAX_CRASHES} {runs} in a row{doubt}")
         } else if *is_given_up || cx.retry.is_used_up_by(*failures) {
             problem.clone()
         } else if keys_until.is_some_and(|until| from_millis(until) < time) {

@@ -35,15 +35,11 @@ async fn ask(
 ) -> Result<Bytes> {
     let attempt = |_: &CallKey, left| {
         let (view, of) = (caller.view(), &actor.actor_type);
-        let has_handler = view.has_handler(of);
+        let refusal = view.has_handler(of).then(|| view.no_actors(of, "have logs and states"));
         let call = caller.call((of.clone(), actor.actor_id.clone()), method, request.clone()).timeout(left);
         async move {
-            if has_handler {
-                return Err(Error::invalid(
-                    "actor_type",
-                    of,
-                    "has a handler, and only actors have logs and states; a static list names no actors to a client",
-                ));
+            if let Some(refusal) = refusal {
+                return Err(refusal);
             }
             if waits { call.long_poll().await } else { call.await }
         }
