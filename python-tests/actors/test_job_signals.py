@@ -184,3 +184,13 @@ async def test_the_loser_of_a_race_leaves_its_signal_to_the_next_round(quark_clu
             await job.signal("vote" if number % 2 else "comment", number)
         seen = await job.result(LIMIT)
     assert sorted(seen, key=lambda number: number % 2) == [*range(0, 60, 2), *range(1, 60, 2)]
+
+
+def test_a_signal_cannot_pass_for_the_timeout_of_its_wait(quark_worker):
+    @quark.task
+    def asks() -> None: ...
+
+    job = asks.using(id=7, delay=3600).start()
+    for send in (job.signal, asks.using(id=7).signal):
+        with pytest.raises(quark.InvalidArgumentError, match="value=None: .* leave it out"):
+            send("approved", None)

@@ -209,6 +209,8 @@ def asked(
 
 def signal_fields(name: str, value: object, key: Optional[str]) -> tuple[str, bytes, Optional[str]]:
     """Returns a signal as the native module takes it, checked."""
+    if value is None:
+        raise InvalidArgumentError("value=None: a wait would take it for its timeout; leave it out, or send False")
     if key is not None and not isinstance(key, str):
         raise TypeError(f"idempotency_key={shortened(key)}: must be str")
     try:
