@@ -8,7 +8,7 @@ from typing import Any, Callable
 
 from markup import table
 from quark import _quark
-from quark._command import options
+from quark._command import options, stores
 
 Row = tuple[str, str]
 
@@ -44,7 +44,7 @@ def overview() -> str:
 
 
 def common_options() -> str:
-    return table(("option", "meaning"), _rows(options.add_cluster) + _rows(options.add_app))
+    return table(("option", "meaning"), _rows(stores.add_option) + _rows(options.add_cluster) + _rows(options.add_app))
 
 
 def commands() -> str:
@@ -60,12 +60,13 @@ def _command(name: str) -> str:
     if f"  quark {name}" not in command.DESCRIPTION:
         paragraphs.insert(0, " ".join(["  quark", name, *recorder.positionals]))
     parts = [f"```\n{one}\n```" if "  " in one else _with_code(one) for one in paragraphs]
-    rows = recorder.rows
-    if own := [row for row in rows if row not in common]:
+    rows, storage = recorder.rows, _rows(stores.add_option)
+    if own := [row for row in rows if row not in storage + common]:
         parts.append(table(("option", "meaning"), own))
     if shared := [row for row in common if row in rows]:
         names = ", ".join(option for option, _ in shared)
-        parts.append(f"It takes {'the' if len(shared) > 3 else f'{names} of the'} [common options](#common-options).")
+        taken = "the" if len(shared) > 3 else f"{names} of the"
+        parts.append(f"It takes {'`--storage` and ' * (storage[0] in rows)}{taken} [common options](#common-options).")
     return "\n\n".join(parts).replace("\n```\n\n```\n", "\n\n")
 
 

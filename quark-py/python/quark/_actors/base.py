@@ -119,7 +119,8 @@ class Actor(Generic[StateT]):
     start_timeout: ClassVar[Seconds] = 30.0
     #: Seconds without a part after which an answer fails if its object has ended, because it may be waiting for that object.
     silence_timeout: ClassVar[Seconds] = 10.0
-    #: Seconds for which the answer to a call with an ``idempotency_key`` is remembered. An older job does not begin again.
+    #: Seconds for which the answer to a call with an ``idempotency_key`` is remembered. A job that made such a call
+    #: longer ago fails instead of running again, because it could repeat that call.
     keep_keys: ClassVar[Seconds] = 72 * 3600.0
     #: Seconds from its first failure after which a message or job that still fails is set aside.
     give_up_after: ClassVar[Seconds] = 24 * 3600.0
