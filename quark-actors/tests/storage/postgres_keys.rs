@@ -27,7 +27,7 @@ async fn neither_a_new_key_nor_a_repeated_one_makes_its_batch_be_written_twice()
     let server = Postgres::start("").unwrap();
     let store = store(&server.url());
     assert_eq!(write_key(&*store, Vec::new()).await, Outcome::Stored);
-    server.sql("DELETE FROM quark.answer; ALTER FUNCTION quark.commit_in_full RENAME TO gone").unwrap();
+    server.sql("DELETE FROM quark.answer; ALTER FUNCTION quark.commit_with_jobs RENAME TO gone").unwrap();
     assert_eq!(write_key(&*store, vec![is_free()]).await, Outcome::Stored);
     assert_eq!(write_key(&*store, Vec::new()).await, Outcome::Stored);
 }

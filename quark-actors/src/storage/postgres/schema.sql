@@ -762,7 +762,8 @@ END $$;
 --   2. They compare the tags and check the conditions. If one fails, they change nothing, and the caller sends the others again.
 --   3. They write each kind of row with the function for that kind. The last of them locks the queues.
 --
--- `commit_in_full` does just that. `commit_batch` takes shorter ways while all is as expected; otherwise it undoes them, and `commit_in_full` decides.
+-- `commit_with_jobs` does just that. `commit_batch` is for commits without jobs, and takes shorter ways while all is as expected.
+-- Otherwise it undoes them, and `commit_with_jobs` decides.
 --
 -- Callers sort the actors and the queues, and all functions lock them in that order, so there is no deadlock.
 --
@@ -772,7 +773,8 @@ END $$;
 -- read one table, and changed by their `ctid`. `queue + 0` hides a column from the index that does not fit, and `ORDER BY` picks the
 -- one that does.
 
--- Returns verdicts:
+-- The commit without jobs. It returns verdicts, which are texts `verdict,nth,found_tag,has_state,found_silo` that end before their first
+-- null. A function that returns rows would take the server longer to plan and to call.
 --
 --   'stored'          The whole batch is stored.
 --   'behind'          With that: a message that was appended to the `nth` queue may not be its first.
@@ -782,61 +784,9 @@ END $$;
 --   'unmet'           Nothing is stored, because the `nth` condition does not hold.
 --
 -- `may_be_new` is false if each actor is expected to have a tag, and so a row. The settings also hold in the functions that it calls.
-CREATE OR REPLACE FUNCTION quark.commit_in_full(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
-    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
-    queues quark.queue_change[])
-RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-SET lock_timeout = '4s'
-AS $$
-DECLARE has_blanks bool := false; mismatched int4[]; unmet int4[] := '{}'; q quark.queue_change;
-BEGIN
-    PERFORM quark.prepare_transaction();
-    IF quark.now_ms() > expires THEN
-        verdict := 'expired';
-        RETURN NEXT;
-        RETURN;
-    END IF;
-
-    IF may_be_new THEN has_blanks := quark.add_blanks(cl, actors); END IF;
-    mismatched := quark.lock_actors(cl, actors);
-    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions(cl, conditions); END IF;
-
-    IF cardinality(mismatched) + cardinality(unmet) > 0 THEN
-        IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
-        RETURN QUERY
-            SELECT CASE WHEN a.tag = c.tag THEN 'stored before' ELSE 'other tag' END, c.ordinality::int4, a.tag, a.silo, a.data IS NOT NULL
-            FROM unnest(actors) WITH ORDINALITY c
-                LEFT JOIN LATERAL (SELECT * FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id OFFSET 0) a ON true
-            WHERE c.ordinality = ANY (mismatched)
-            UNION ALL SELECT 'unmet', unnest(unmet), NULL, NULL, NULL;
-        RETURN;
-    END IF;
-
-    PERFORM quark.write_actors(cl, actors);
-    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
-    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys(cl, keys); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
-    -- Most queues get their first message or lose their last one, which these two do for all at once.
-    IF cardinality(queues) > 0 THEN queues := quark.open_queues(cl, queues); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.close_queues(cl, queues); END IF;
-    FOREACH q IN ARRAY queues LOOP
-        PERFORM quark.write_queue(cl, q);
-        verdict := 'behind'; nth := q.nth;
-        RETURN NEXT;
-    END LOOP;
-    verdict := 'stored'; nth := NULL;
-    RETURN NEXT;
-END $$;
-
--- The commit of silos. It takes the arguments of `commit_in_full`, and these:
 --
 --   to_look_up   The conditions after so many are about the time, or require that one of the first `new_keys` is free.
 --   before       The earliest time of those conditions.
---
--- Verdicts are texts `verdict,nth,found_tag,has_state,found_silo` that end before their first null. A function that returns rows would
--- take the server longer to plan and to call.
 CREATE OR REPLACE FUNCTION quark.commit_batch(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
     conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
     queues quark.queue_change[], to_look_up int4, new_keys int4, before int8)
@@ -848,11 +798,11 @@ DECLARE is_usual bool := quark.now_ms() <= expires; verdicts text[] := '{stored}
 BEGIN
     PERFORM quark.prepare_transaction();
     IF is_usual AND cardinality(actors) > 0 THEN
-        is_usual := quark.try_actors_with_keys(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
+        is_usual := quark.try_actors(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
     END IF;
     IF NOT is_usual THEN
-        RETURN ARRAY(SELECT concat_ws(',', verdict, nth, found_tag, CASE WHEN found_tag IS NOT NULL THEN has_state END, found_silo)
-            FROM quark.commit_in_full(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues));
+        RETURN quark.commit_with_jobs(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues, '{}', '{}', '{}', '{}',
+            '{}', '{}', '{}');
     END IF;
     IF cardinality(keys) > new_keys THEN PERFORM quark.write_keys(cl, keys[new_keys + 1:]); END IF;
     IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
@@ -1018,45 +968,25 @@ BEGIN
     RETURN written_rows = cardinality(changes);
 END $$;
 
--- Locks and writes the actors, unless a tag or a condition is not as expected. Returns true if it has.
-CREATE OR REPLACE FUNCTION quark.try_actors(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[])
-RETURNS bool LANGUAGE plpgsql AS $$
-DECLARE a quark.actor_change; changed quark.actor_change[]; has_blanks bool; is_expected bool := true;
-BEGIN
-    IF NOT may_be_new THEN
-        BEGIN
-            is_expected := quark.replace_states(cl, actors);
-            IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
-            IF NOT is_expected THEN RAISE SQLSTATE 'QK001'; END IF;
-        EXCEPTION WHEN SQLSTATE 'QK001' THEN
-        END;
-        RETURN is_expected;
-    END IF;
-
-    FOREACH a IN ARRAY actors LOOP
-        IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
-    END LOOP;
-    has_blanks := quark.add_blanks(cl, actors);
-    IF cardinality(changed) > 0 THEN is_expected := quark.lock_actors(cl, changed) = '{}'; END IF;
-    IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
-    IF is_expected AND cardinality(changed) > 0 THEN PERFORM quark.write_actors(cl, changed); END IF;
-    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
-    RETURN is_expected;
-END $$;
-
 -- Locks and writes the actors, and adds new keys, unless anything is not as expected. Returns true if it has.
 --
 -- Adding a key shows that it was free. `conditions` are the others, and `before` is the earliest of those about the time.
-CREATE OR REPLACE FUNCTION quark.try_actors_with_keys(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[],
+CREATE OR REPLACE FUNCTION quark.try_actors(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[],
     before int8, keys quark.key_change[]) RETURNS bool LANGUAGE plpgsql AS $$
-DECLARE is_expected bool;
+DECLARE a quark.actor_change; changed quark.actor_change[]; has_blanks bool; is_expected bool := true;
 BEGIN
     IF may_be_new THEN
-        is_expected := quark.try_actors(cl, true, actors, conditions);
+        FOREACH a IN ARRAY actors LOOP
+            IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
+        END LOOP;
+        has_blanks := quark.add_blanks(cl, actors);
+        IF cardinality(changed) > 0 THEN is_expected := quark.lock_actors(cl, changed) = '{}'; END IF;
     ELSE
         is_expected := quark.replace_states(cl, actors);
-        IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
     END IF;
+    IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
+    IF is_expected AND cardinality(changed) > 0 THEN PERFORM quark.write_actors(cl, changed); END IF;
+    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
     IF is_expected AND cardinality(keys) > 0 THEN
         INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.index_key(c.name), c.name, c.body FROM unnest(keys) c;
     END IF;
@@ -1110,31 +1040,6 @@ BEGIN
 END $$;
 
 ---------------------------------------------------------------- The commit: queues
-
--- Locks the queues, and creates the missing ones: with their message if that is their only change, or else empty. Returns the
--- queues that still need their changes.
-CREATE OR REPLACE FUNCTION quark.open_queues(cl text, queues quark.queue_change[])
-RETURNS quark.queue_change[] LANGUAGE plpgsql AS $$ BEGIN
-    WITH wanted AS (
-        SELECT q, nextval('quark.numbers') AS number, q.changes[1] AS m,
-            cardinality(q.changes) = 1 AND (q.changes[1]).action = 'append' AS only_appends
-        FROM unnest(queues) q
-    ), created AS (
-        INSERT INTO quark.queue
-        SELECT number, only_appends::int4, number, coalesce((m).sent, 0), coalesce((m).due, 0), CASE WHEN (q).is_for_turns THEN number END,
-            (q).part, cl, (q).type, (q).id, quark.index_key((q).name), (q).name
-        FROM wanted
-        ON CONFLICT (cluster, part, type, id, key) DO UPDATE SET length = 0 WHERE false
-        RETURNING number, length
-    ), opened AS (
-        SELECT *, number IN (SELECT number FROM created WHERE length = 1) AS is_done FROM wanted
-    ), appended AS (
-        INSERT INTO quark.message
-        SELECT number, number, (m).sent, (m).version, (m).due, (m).id, nullif((m).sender, (q).name), (m).note, (m).body
-        FROM opened WHERE is_done)
-    SELECT ARRAY(SELECT q FROM opened WHERE NOT is_done) INTO queues;
-    RETURN queues;
-END $$;
 
 -- Deletes the queues whose only change removes their only message. Returns the others.
 CREATE OR REPLACE FUNCTION quark.close_queues(cl text, queues quark.queue_change[])
@@ -1206,7 +1111,7 @@ BEGIN
     END IF;
 END $$;
 
--- The shorter way of `commit_batch`. Most commits of a job append to one queue or update one message, and those take one statement for the
+-- Applies the changes of queues. Most commits append to one queue or update one message, and those take one statement for the
 -- whole batch. Returns the places of the queues in which an appended message may not be the first.
 CREATE OR REPLACE FUNCTION quark.write_queues(cl text, queues quark.queue_change[]) RETURNS int4[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -1283,7 +1188,7 @@ END $$;
 
 ---------------------------------------------------------------- The commit: jobs
 
--- The commit with jobs. It takes the arguments of `commit_in_full`, whose `actors` also have each actor whose jobs change, and these:
+-- The commit with jobs. It takes the first nine arguments of `commit_batch`, whose `actors` also have each actor whose jobs change, and these:
 --
 --   job_conditions   They are counted after `conditions`.
 --   job_changes      They are applied in their order.
@@ -2211,7 +2116,7 @@ BEGIN
         SELECT (0, type, id, get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', true, changes)::quark.queue_change
         FROM receivers ORDER BY type COLLATE "C", id COLLATE "C")
     INTO queues;
-    PERFORM FROM quark.commit_in_full(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues);
+    PERFORM quark.commit_batch(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues, 0, 0, NULL);
     RETURN QUERY SELECT q.type, q.id FROM unnest(queues) q;
 END $$;
 
@@ -2265,8 +2170,8 @@ BEGIN
         is_stored := 'stored' = ANY (quark.commit_with_jobs(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
             NEW.keys, NEW.reminders, NEW.items, NEW.queues, NEW.job_conditions, NEW.job_changes, '{}', '{}', '{}', '{}', '{}'));
     ELSE
-        is_stored := EXISTS (SELECT FROM quark.commit_joined(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
-            NEW.keys, NEW.reminders, NEW.items, NEW.queues) WHERE verdict = 'stored');
+        is_stored := 'stored' = ANY (quark.commit_batch(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
+            NEW.keys, NEW.reminders, NEW.items, NEW.queues, cardinality(NEW.conditions), 0, NULL));
     END IF;
     IF NOT is_stored THEN
         RAISE SQLSTATE 'QK002' USING MESSAGE = 'the turn is outdated, and was rolled back';
@@ -2279,44 +2184,6 @@ CREATE CONSTRAINT TRIGGER commit_turn AFTER INSERT ON quark.turn DEFERRABLE INIT
 FOR EACH ROW EXECUTE FUNCTION quark.commit_turn();
 -- Also in a session that has switched triggers off, which would commit the application's rows alone.
 ALTER TABLE quark.turn ENABLE ALWAYS TRIGGER commit_turn;
-
--- The commit of such a turn. It takes and returns the same as `commit_in_full`, and first tries `replace_states`.
-CREATE OR REPLACE FUNCTION quark.commit_joined(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
-    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
-    queues quark.queue_change[])
-RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-SET lock_timeout = '4s'
-AS $$
-DECLARE is_usual bool := NOT may_be_new AND quark.now_ms() <= expires; q quark.queue_change;
-BEGIN
-    IF is_usual THEN
-        PERFORM quark.prepare_transaction();
-        BEGIN
-            is_usual := quark.replace_states(cl, actors);
-            IF is_usual AND cardinality(conditions) > 0 THEN is_usual := quark.check_conditions(cl, conditions) = '{}'; END IF;
-            IF NOT is_usual THEN RAISE SQLSTATE 'QK001'; END IF;
-        EXCEPTION WHEN SQLSTATE 'QK001' THEN
-        END;
-    END IF;
-    IF NOT is_usual THEN
-        RETURN QUERY SELECT * FROM quark.commit_in_full(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
-        RETURN;
-    END IF;
-
-    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys(cl, keys); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.open_queues(cl, queues); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.close_queues(cl, queues); END IF;
-    FOREACH q IN ARRAY queues LOOP
-        PERFORM quark.write_queue(cl, q);
-        verdict := 'behind'; nth := q.nth;
-        RETURN NEXT;
-    END LOOP;
-    verdict := 'stored'; nth := NULL;
-    RETURN NEXT;
-END $$;
 
 ---------------------------------------------------------------- Queries of applications
 
