@@ -21,7 +21,7 @@ pytestmark = pytest.mark.one_python
 NAMES = 100
 #: A silo reads the orders of operators once a second, so the server's counters need no clock.
 ORDERS = "read_actor"
-READY, HAS_NEW = "routed_tasks", "has_new_tasks"
+READY, HAS_NEW = "read_tasks", "has_new_tasks"
 BUFFERS = "shared_blks_hit + shared_blks_read"
 #: A worker with 8 slots reads 32 tasks ahead, and each name's share is rounded up.
 WINDOW = 2 * (8 + 32)
@@ -250,7 +250,7 @@ def entries_of_a_read(server, queues=()):
     """Returns the number of entries in indexes and tables that the server passes for one read of a worker."""
     passed = "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relname ~ '^job'"
     values = "%s, '{load_0}', '{16}', '{-100}', quark.now_ms(), '{}', %s, %s, '{}', '{}', '{}'"
-    read = f"SELECT count(*) FROM quark.{READY}({values})"
+    read = f"SELECT count(*) FROM quark.routed_tasks({values})"
     with server._connection.transaction():
         before = server.value(passed)
         server.value(read, server.cluster, int(not queues), list(queues))
@@ -321,7 +321,7 @@ def test_a_read_of_all_queues_costs_no_more_among_many(server):
 def test_a_read_finds_a_tenant_behind_a_backlog_that_was_due_at_a_time_and_passes_over_none_of_it(server):
     add_routed(server, 1_000, key="CASE WHEN n < 1000 THEN 'big' ELSE 'small' END", wakes="n")
     values = "%s, '{load_0}', '{16}', '{-100}', quark.now_ms(), '{}', 1, '{}', '{}', '{}', '{}'"
-    keys = server.value(f"SELECT array_agg(fairness_key) FROM quark.{READY}({values})", server.cluster)
+    keys = server.value(f"SELECT array_agg(fairness_key) FROM quark.routed_tasks({values})", server.cluster)
     assert keys == ["big", "small", *["big"] * 14]
     assert entries_of_a_read(server) < 80
 
@@ -383,7 +383,7 @@ def test_a_guess_of_the_front_changes_nothing_that_a_read_finds(server, queues):
         first = server.value(f"SELECT min(number) FROM quark.job {ours}", server.cluster)
         values = "%s, '{load_0}', '{200}', '{-100}', quark.now_ms(), '{}', 1, %s, '{}', '{}', '{}', %s"
         plain, *guessed = [
-            server.value(f"SELECT array_agg(number) FROM quark.{READY}({values})", server.cluster, queues, front)
+            server.value(f"SELECT array_agg(number) FROM quark.routed_tasks({values})", server.cluster, queues, front)
             for front in (None, 0, first, first + 500, 2**63 - 1)
         ]
         assert len(plain) > 400 and guessed == [plain] * 4
@@ -391,7 +391,7 @@ def test_a_guess_of_the_front_changes_nothing_that_a_read_finds(server, queues):
 
 def test_a_read_of_a_backlog_that_was_due_at_a_time_costs_no_more_if_tenants_have_many_sleeping_tasks(server):
     values = "%s, '{load_0}', '{16}', '{-100}', quark.now_ms(), '{}', 1, '{}', '{}', '{}', '{}'"
-    read, pages = f"SELECT array_agg(fairness_key) FROM quark.{READY}({values})", []
+    read, pages = f"SELECT array_agg(fairness_key) FROM quark.routed_tasks({values})", []
     fetched = "SELECT pg_stat_get_xact_blocks_fetched('quark.job_timed'::regclass)"
     add_routed(server, 41, key="CASE WHEN n <= 40 THEN 3 ELSE 7 END", wakes="n")
     for sleeping in (1_000, 10_000):

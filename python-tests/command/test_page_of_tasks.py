@@ -390,11 +390,12 @@ def server_with_ended_jobs(url, cluster, count, seconds_apart):
         )
         columns = connection.execute(f"{listing} AND attgenerated = '' AND NOT attisdropped").fetchone()[0]
         own = {"job": "decode(md5(n::text), 'hex')", "id": "n::text", "number": "number + n", "journal": "-n"}
+        own["is_plain"] = "false"
         own.update({time: f"{time} - (n * {1000 * seconds_apart})::int8" for time in ("sent", "began", "ended")})
         values = ", ".join(own.get(column, column) for column in columns)
         copies = f"SELECT {values} FROM quark.job, generate_series(1, %s::int8) n WHERE cluster = %s"
         connection.execute(f"INSERT INTO quark.job ({', '.join(columns)}) {copies}", [count, cluster])
-        connection.execute("DELETE FROM quark.job WHERE cluster = %s AND journal > 0", [cluster])
+        connection.execute("DELETE FROM quark.job WHERE cluster = %s AND coalesce(journal, number) > 0", [cluster])
         yield connection
 
 

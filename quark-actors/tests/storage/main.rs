@@ -19,6 +19,7 @@ mod postgres_beside_others;
 mod postgres_entries;
 mod postgres_keys;
 mod postgres_logins;
+mod postgres_plain_tasks;
 mod redis_answers;
 mod redis_faults;
 mod redis_forms;

@@ -86,7 +86,7 @@ async fn applications_take_new_numbers_on_a_server_that_lacks_the_sequence_and_h
     let server = Postgres::start("").unwrap();
     let (store, run) = (store(&server.url()), |statements: &str| server.sql(statements).unwrap());
     let range = || run("SELECT last_value / 10000000000 FROM quark.numbers");
-    let taken = "(SELECT journal FROM quark.job UNION ALL SELECT place FROM quark.message) taken (number)";
+    let taken = "(SELECT number FROM quark.job UNION ALL SELECT place FROM quark.message) taken (number)";
     let calls =
         ["start_task('buy')", "enqueue('A', '1', 'b')", "start('A', '1', 'b')", "start_job('A', '1', 'b')"];
     stored(&*store, vec![newcomer("ann")]).await;

@@ -32,6 +32,16 @@ enum Part<'a> {
 /// Returns the number of leading commits that one call can decide. The function checks all of them before it changes anything, so
 /// one that depends on an earlier one needs another call.
 pub(super) fn decidable(commits: &[&Commit]) -> usize {
+    // Usually each commit is about an actor of its own, which takes one look to see.
+    let mut actors = HashSet::with_capacity(commits.len());
+    let stays_home = |commit: &Commit| {
+        let is_foreign =
+            |row: &RowChange| matches!(row, RowChange::Job(job, _) if *job.actor() != commit.actor);
+        !commit.rows.iter().any(is_foreign)
+    };
+    if commits.iter().all(|commit| stays_home(commit) && actors.insert(&commit.actor)) {
+        return commits.len();
+    }
     let mut changed = HashSet::with_capacity(2 * commits.len());
     for (at, commit) in commits.iter().enumerate() {
         let compared = commit.conditions.iter().filter_map(|condition| match condition {
@@ -220,29 +230,14 @@ impl<'a> Batch<'a> {
         cluster: &'b &str,
         expires: &'b i64,
     ) -> (&'static str, Vec<&'b dyn Parameter>) {
-        let (function, more): (_, &[&dyn Parameter]) = match self.jobs.is_empty() {
-            true => (COMMIT, &[&self.to_look_up, &self.new_keys, &self.before]),
-            false => (COMMIT_WITH_JOBS, &self.jobs.values()),
+        let (jobs, of_keys): (_, [&dyn Parameter; 4]) =
+            (self.jobs.values(), [&self.to_look_up, &self.new_keys, &self.before, &self.locks]);
+        let (function, jobs, of_keys) = match (self.locks > 0, self.jobs.is_empty()) {
+            (true, _) => (COMMIT_WITH_KEYS, &jobs[..], &of_keys[..]),
+            (false, true) => (COMMIT, &[][..], &of_keys[..3]),
+            (false, false) => (COMMIT_WITH_JOBS, &jobs[..], &[][..]),
         };
-        (function, [&self.common_values(cluster, expires)[..], more].concat())
-    }
-
-    /// Returns true if it takes a key that a transaction of an application may have.
-    pub(super) fn has_keys_of_starts(&self) -> bool {
-        self.locks > 0
-    }
-
-    /// Same as [`call`](Self::call) with the locks of those keys.
-    pub(super) fn call_with_keys<'b>(
-        &'b self,
-        cluster: &'b &str,
-        expires: &'b i64,
-    ) -> (&'static str, Vec<&'b dyn Parameter>) {
-        let of_keys: [&dyn Parameter; 4] = [&self.to_look_up, &self.new_keys, &self.before, &self.locks];
-        (
-            COMMIT_WITH_KEYS,
-            [&self.common_values(cluster, expires)[..], &self.jobs.values(), &of_keys].concat(),
-        )
+        (function, [&self.common_values(cluster, expires)[..], jobs, of_keys].concat())
     }
 
     /// Returns the columns of `quark.turn` after the first.

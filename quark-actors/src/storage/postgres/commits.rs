@@ -87,11 +87,7 @@ impl Commits {
             }
             // The shorter way may decide nothing, so it is tried once.
             let (batch, cluster) = (Batch::new(&sent, std::mem::take(&mut is_first)), self.cluster.as_str());
-            let (function, values) = if batch.has_keys_of_starts() {
-                batch.call_with_keys(&cluster, &expires)
-            } else {
-                batch.call(&cluster, &expires)
-            };
+            let (function, values) = batch.call(&cluster, &expires);
             let error = match self.links.write(Access::DurableWrite, function, &values).await {
                 Ok(verdicts) => match batch.outcomes(&verdicts) {
                     Ok(outcomes) => {

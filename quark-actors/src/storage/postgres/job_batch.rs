@@ -19,7 +19,6 @@ fn conditions(commit: &Commit) -> impl Iterator<Item = (usize, &JobCondition)> {
     })
 }
 
-/// Leaves out the changes of expiries, which the trigger `move_expiry` makes.
 fn changes(commit: &Commit) -> impl Iterator<Item = (&JobId, &JobChange)> {
     commit.rows.iter().filter_map(|row| match row {
         RowChange::Job(id, change) => Some((id, &**change)),
@@ -80,16 +79,17 @@ pub(super) struct JobBatch {
 
 impl JobBatch {
     pub(super) fn new(commits: &[&Commit], may_shorten: bool) -> Self {
-        let (mut of_job, mut of_actor) = (
-            HashMap::<_, usize>::with_capacity(commits.len()),
-            HashMap::<_, usize>::with_capacity(commits.len()),
-        );
-        for (id, _) in commits.iter().flat_map(|commit| changes(commit)) {
-            *of_job.entry(id).or_default() += 1;
-            *of_actor.entry(id.actor()).or_default() += 1;
+        let all = || commits.iter().flat_map(|commit| changes(commit));
+        let (mut of_job, mut of_actor) =
+            (HashMap::<_, usize>::new(), HashMap::<_, usize>::with_capacity(commits.len()));
+        all().for_each(|(id, _)| *of_actor.entry(id.actor()).or_default() += 1);
+        let shares_actors = of_actor.len() < all().count();
+        if shares_actors {
+            all().for_each(|(id, _)| *of_job.entry(id).or_default() += 1);
         }
         // Shortened commits are stored after all else. So they must not have an order with other changes of the batch.
         let is_alone = |short: &Shortened<'_>| match short.way {
+            _ if !shares_actors => true,
             Way::Step(_) => of_job[short.id] == 1,
             _ => of_actor[short.id.actor()] == 1,
         };

@@ -1,50 +1,50 @@
 //! The reads of jobs and their entries.
 
-use std::cell::Cell;
 use std::ops::Range;
 use std::time::SystemTime;
 
-use bytes::Bytes;
-use quark_core::postgres::{FromSql, PostgresError, Row};
 use quark_core::{BoxFuture, Result, Text};
 
+use super::fields::Fields;
 use super::lookups::{DelayLookup, EntryLookup, JobLookup, StageLookup};
-use super::rows::select;
-use super::{Inner, PostgresStore, migration, rows, signed};
+use super::{Inner, PostgresStore, migration, signed};
 use crate::storage::jobs::{
-    Conversion, EntryKey, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow,
-    JobStart, JobState, JobStatus, JobStore, KeyCount, MinuteCounts, NewBody, ReadyCount, ReadyQuery,
-    StoredEntry, WholeJob, end_of_prefix,
+    Conversion, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus,
+    JobStore, KeyCount, MinuteCounts, NewBody, ReadyCount, ReadyQuery, StoredEntry, WholeJob, end_of_prefix,
 };
-use crate::storage::queues::{MessageId, Queue};
+use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, from_millis, to_millis};
 
-const OF_ACTORS: &str = select!("quark.jobs_of_actors($1, $2, $3, $4, $5, $6, $7)");
-const DUE: &str = select!("quark.due_jobs($1, $2, $3, $4, $5, $6, $7)");
-const EXPIRING: &str = "SELECT * FROM quark.expiring_jobs($1, $2, $3, $4)";
-const NEWEST: &str = select!(
-    "quark.newest_jobs($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
-);
-const COUNT: &str = "SELECT type, status AS class, count(*) FROM quark.job
-        WHERE status <> '' AND status = ANY (string_to_array($2, ' ')) AND cluster = $1 GROUP BY status, type
-    UNION ALL SELECT type, 'problem', count(*) FROM quark.job WHERE is_problem AND cluster = $1 GROUP BY type";
-/// Each part has the condition of one index.
-const COUNT_READY: &str = "SELECT type, queue, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM (
+const OF_ACTORS: &str =
+    "SELECT quark.packed(j, false) FROM quark.jobs_of_actors($1, $2, $3, $4, $5, $6, $7) j";
+const DUE: &str = "SELECT quark.packed(j, false) FROM quark.due_jobs($1, $2, $3, $4, $5, $6, $7) j";
+const EXPIRING: &str =
+    "SELECT record_send((job, type, id, expires)) FROM quark.expiring_jobs($1, $2, $3, $4)";
+const NEWEST: &str = "SELECT quark.packed(j, false) FROM quark.newest_jobs($1, $2, $3, $4, $5, $6) j
+    ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6";
+/// In this and the next, each part has the condition of one index.
+const COUNT: &str = "SELECT record_send((type, class, count(*))) FROM (
+        SELECT type, status FROM quark.job WHERE status NOT IN ('running', 'done') AND status = ANY ($2) AND cluster = $1
+        UNION ALL SELECT type, 'running' FROM quark.job WHERE status = 'running' AND cluster = $1
+        UNION ALL SELECT type, 'done' FROM quark.job WHERE status = 'done' AND 'done' = ANY ($2) AND cluster = $1
+        UNION ALL SELECT type, 'problem' FROM quark.job WHERE is_problem AND cluster = $1
+    ) listed (type, class) GROUP BY type, class";
+const COUNT_READY: &str = "SELECT record_send((type, queue, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed))) FROM (
         SELECT type, queue, due, sent, was_claimed FROM quark.job
         WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
         UNION ALL SELECT type, queue, due, sent, was_claimed FROM quark.job
         WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
     ) ready GROUP BY type, queue";
-const COUNT_KEYS: &str = "SELECT type, fairness_key, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM quark.job
-    WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND fairness_key IS NOT NULL
-    GROUP BY 1, 2 ORDER BY 3 DESC LIMIT $3";
+const COUNT_KEYS: &str = "SELECT record_send((type, fairness_key, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed)))
+    FROM quark.job WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND fairness_key IS NOT NULL
+    GROUP BY type, fairness_key ORDER BY count(*) DESC LIMIT $3";
 /// The index has the time behind the type, so this goes from type to type.
 const COUNT_BY_MINUTE: &str = "WITH RECURSIVE types (name) AS (
-        (SELECT type FROM quark.job WHERE status <> '' AND status = $2 AND cluster = $1 ORDER BY type LIMIT 1)
-        UNION ALL SELECT (SELECT type FROM quark.job WHERE status <> '' AND status = $2 AND cluster = $1 AND type > name ORDER BY type LIMIT 1)
+        (SELECT type FROM quark.job WHERE status = $2 AND cluster = $1 ORDER BY type, coalesce(ended, sent) LIMIT 1)
+        UNION ALL SELECT (SELECT type FROM quark.job WHERE status = $2 AND cluster = $1 AND type > name ORDER BY type, coalesce(ended, sent) LIMIT 1)
         FROM types WHERE name IS NOT NULL)
-    SELECT minute, count FROM types, LATERAL (SELECT coalesce(ended, sent) / 60000 * 60000 AS minute, count(*) FROM quark.job
-        WHERE status <> '' AND status = $2 AND cluster = $1 AND type = name AND coalesce(ended, sent) >= $3 AND coalesce(ended, sent) < $4
+    SELECT record_send((minute, count)) FROM types, LATERAL (SELECT coalesce(ended, sent) / 60000 * 60000 AS minute, count(*) FROM quark.job
+        WHERE status = $2 AND cluster = $1 AND type = name AND coalesce(ended, sent) >= $3 AND coalesce(ended, sent) < $4
         GROUP BY 1) counts";
 
 impl JobStore for PostgresStore {
@@ -55,7 +55,7 @@ impl JobStore for PostgresStore {
     ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
         self.run(move |store| async move {
             let lookup = JobLookup(id.map(|id| id.0.to_be_bytes().into()).unwrap_or_default());
-            store.jobs.read(actor, lookup).await?.first().map(|row| Columns::of(row).whole_job()).transpose()
+            Ok(Fields::read_all(&store.jobs.read(actor, lookup).await?, Fields::whole_job)?.pop())
         })
     }
 
@@ -65,20 +65,11 @@ impl JobStore for PostgresStore {
         after: Option<JobCursor>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<JobRow>>> {
-        self.run(move |store| async move {
-            find(&store, query, after.as_ref(), signed(most))
-                .await?
-                .iter()
-                .map(|row| Columns::of(row).job())
-                .collect()
-        })
+        self.run(move |store| async move { find(&store, query, after.as_ref(), most).await })
     }
 
     fn find_tasks(&self, query: ReadyQuery) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
-        self.run(move |store| async move {
-            let rows = store.ready_tasks.read(&store, &query, usize::MAX).await?;
-            rows.iter().map(|row| Columns::of(row).task()).collect()
-        })
+        self.run(move |store| async move { store.ready_tasks.read(&store, &query, usize::MAX).await })
     }
 
     fn has_dear_reads(&self) -> bool {
@@ -93,26 +84,22 @@ impl JobStore for PostgresStore {
     ) -> BoxFuture<'static, Result<Vec<(u64, StoredEntry)>>> {
         self.run(move |store| async move {
             let lookup = EntryLookup { job: job.message().0.to_be_bytes(), after, most };
-            store
-                .entries
-                .read(job.actor().clone(), lookup)
-                .await?
-                .iter()
-                .map(|row| Columns::of(row).entry())
-                .collect()
+            Fields::read_all(&store.entries.read(job.actor().clone(), lookup).await?, Fields::entry)
         })
     }
 
     fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
         let statuses = JobStatus::all().filter(|status| with_ended || !status.has_ended());
-        let statuses = statuses.map(JobStatus::as_str).collect::<Vec<_>>().join(" ");
+        let statuses: Vec<_> = statuses.map(JobStatus::as_str).collect();
         self.run(|store| async move {
-            store
-                .read(COUNT, &[&statuses.as_str()])
-                .await?
-                .iter()
-                .map(|row| Columns::of(row).count())
-                .collect()
+            Fields::read_all(&store.read(COUNT, &[&statuses]).await?, |it| {
+                let (actor_type, class) = (it.text(), JobClass::named(&it.text()));
+                JobCount {
+                    actor_type,
+                    class: it.need("status", class, JobClass::Problem),
+                    count: it.number(),
+                }
+            })
         })
     }
 
@@ -125,14 +112,19 @@ impl JobStore for PostgresStore {
         self.run(move |store| async move {
             let parts: Vec<_> = partitions.into_iter().map(i32::from).collect();
             let rows = store.read(EXPIRING, &[&parts, &to_millis(until), &signed(most)]).await?;
-            rows.iter().map(|row| Columns::of(row).expiring_job()).collect()
+            Fields::read_all(&rows, |it| ExpiringJob { id: it.job_id(), time: from_millis(it.number()) })
         })
     }
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
         self.run(move |store| async move {
             let rows = store.read(COUNT_READY, &[&to_millis(now)]).await?;
-            rows.iter().map(|row| Columns::of(row).ready_count()).collect()
+            Fields::read_all(&rows, |it| ReadyCount {
+                name: it.text(),
+                queue: it.text(),
+                count: it.number(),
+                since: it.time(),
+            })
         })
     }
 
@@ -140,7 +132,12 @@ impl JobStore for PostgresStore {
         self.run(move |store| async move {
             let most = i64::try_from(most).unwrap_or(i64::MAX);
             let rows = store.read(COUNT_KEYS, &[&to_millis(now), &most]).await?;
-            rows.iter().map(|row| Columns::of(row).key_count()).collect()
+            Fields::read_all(&rows, |it| KeyCount {
+                name: it.text(),
+                fairness_key: it.text(),
+                count: it.number(),
+                since: it.time(),
+            })
         })
     }
 
@@ -151,8 +148,7 @@ impl JobStore for PostgresStore {
     ) -> BoxFuture<'static, Result<Option<MinuteCounts>>> {
         self.run(move |store| async move {
             let rows = store.read(COUNT_BY_MINUTE, &[&status.as_str(), &times.start, &times.end]).await?;
-            let count = |row: Columns<'_>| Ok((row.get("minute")?, row.number("count")?));
-            rows.iter().map(Columns::of).map(count).collect::<Result<_>>().map(Some)
+            Fields::read_all(&rows, |it| (it.number(), it.number())).map(Some)
         })
     }
 
@@ -173,10 +169,16 @@ impl JobStore for PostgresStore {
     }
 }
 
-async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i64) -> Result<Vec<Row>> {
+async fn find(
+    store: &Inner,
+    query: JobQuery,
+    after: Option<&JobCursor>,
+    limit: usize,
+) -> Result<Vec<JobRow>> {
+    let most = signed(limit);
     let number = after.map_or(0, |after| after.number.cast_signed());
     let due = after.and_then(|after| after.due).map_or(-1, to_millis);
-    match query {
+    let rows = match query {
         JobQuery::OfActor(actor, stage) => {
             store.stages.read(actor, StageLookup { stage, after: number, most }).await
         }
@@ -194,160 +196,14 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
             store.read(DUE, &[&parts, &to_millis(until), &first, &due, &number, &most]).await
         }
         JobQuery::Ready(query) => {
-            store.ready_tasks.read(store, &query, most.try_into().unwrap_or(usize::MAX)).await
+            let tasks = store.ready_tasks.read(store, &query, limit).await?;
+            return Ok(tasks.iter().map(|task| task.row().clone()).collect());
         }
         JobQuery::Newest { class, actor_type } => {
             let since = after.map_or(i64::MAX, |after| to_millis(after.since));
             let of = actor_type.as_ref().map_or("", Text::as_str);
             store.read(NEWEST, &[&class.as_str(), &of, &since, &number, &most]).await
         }
-    }
-}
-
-/// A row whose columns are read by their names. What is null is empty.
-struct Columns<'a> {
-    row: &'a Row,
-    /// The place after the column that was read last. Most columns are read in their order, which spares a search.
-    next: Cell<usize>,
-}
-
-impl<'a> Columns<'a> {
-    fn of(row: &'a Row) -> Self {
-        Self { row, next: Cell::new(0) }
-    }
-
-    fn task(&self) -> Result<FoundTask> {
-        let (row, arguments) = (self.job()?, self.bytes("arguments")?);
-        Ok(match self.get::<Option<Vec<u8>>>("body")? {
-            Some(body) => {
-                FoundTask::Whole(WholeJob { row, arguments, body: body.into(), result: Bytes::new() })
-            }
-            None => FoundTask::Listed(row),
-        })
-    }
-
-    fn whole_job(&self) -> Result<WholeJob> {
-        let (arguments, body, result) =
-            (self.bytes("arguments")?, self.bytes("body")?, self.bytes("result")?);
-        Ok(WholeJob { row: self.job()?, arguments, body, result })
-    }
-
-    fn id(&self) -> Result<JobId> {
-        let id = self.get::<&[u8]>("job")?.try_into().map_err(|_| PostgresError::unreadable("job"))?;
-        let actor = ActorKey::new(self.text("type")?, self.text("id")?);
-        Ok(JobId::new(actor, MessageId(u128::from_be_bytes(id))))
-    }
-
-    fn expiring_job(&self) -> Result<ExpiringJob> {
-        Ok(ExpiringJob { id: self.id()?, time: from_millis(self.get("expires")?) })
-    }
-
-    fn job(&self) -> Result<JobRow> {
-        Ok(JobRow {
-            id: self.id()?,
-            start: JobStart {
-                sender: Queue::named(self.text("sender")?),
-                sent: from_millis(self.get("sent")?),
-                method: self.text("method")?,
-                encoding: self.text("encoding")?,
-                parent: self.text("parent")?,
-                priority: self
-                    .get::<i32>("priority")?
-                    .try_into()
-                    .map_err(|_| PostgresError::unreadable("priority"))?,
-                is_task: self.get("is_task")?,
-                queue: self.text("queue")?,
-                fairness_key: self.text("fairness_key")?,
-            },
-            state: self.state()?,
-            number: self.number("number")?,
-            is_first: self.get("is_first")?,
-            news: self.number("news")?,
-            verdict: self.get::<Option<i64>>("verdict")?.map(i64::cast_unsigned),
-        })
-    }
-
-    fn state(&self) -> Result<JobState> {
-        Ok(JobState {
-            version: self.number("version")?,
-            status: self.text("status")?.parse().map_err(|_| PostgresError::unreadable("status"))?,
-            holder: self.text("holder")?,
-            was_claimed: self.get("was_claimed")?,
-            is_delayed: self.get("is_delayed")?,
-            has_undos: self.get("has_undos")?,
-            is_problem: self.get("is_problem")?,
-            news_read: self.number("news_read")?,
-            wakes: self.time("wakes")?,
-            retry_at: self.time("retry_at")?,
-            watched: self.bytes("watched")?,
-            began: self.time("began")?,
-            ended: self.time("ended")?,
-            attempts: self.number("attempts")?,
-            retries: self.number("retries")?,
-            waits_for: self.text("waits_for")?,
-            error: self.text("error")?,
-            replaced_by: self.text("replaced_by")?,
-            note: self.bytes("note")?,
-        })
-    }
-
-    fn entry(&self) -> Result<(u64, StoredEntry)> {
-        let entry = StoredEntry {
-            key: EntryKey { kind: self.text("kind")?, name: self.text("name")? },
-            number: self.number("number")?,
-            sent: from_millis(self.get("sent")?),
-            due: self.time("due")?,
-            value: self.bytes("value")?,
-            error: self.text("error")?,
-            note: self.bytes("note")?,
-        };
-        Ok((self.number("position")?, entry))
-    }
-
-    fn count(&self) -> Result<JobCount> {
-        let class = JobClass::named(self.get("class")?).ok_or_else(|| PostgresError::unreadable("status"))?;
-        Ok(JobCount { actor_type: self.text("type")?, class, count: self.number("count")? })
-    }
-
-    fn ready_count(&self) -> Result<ReadyCount> {
-        Ok(ReadyCount {
-            name: self.text("type")?,
-            queue: self.text("queue")?,
-            count: self.number("count")?,
-            since: self.time("since")?,
-        })
-    }
-
-    fn key_count(&self) -> Result<KeyCount> {
-        Ok(KeyCount {
-            name: self.text("type")?,
-            fairness_key: self.text("fairness_key")?,
-            count: self.number("count")?,
-            since: self.time("since")?,
-        })
-    }
-
-    fn get<T: FromSql<'a>>(&self, column: &str) -> Result<T> {
-        let (all, next) = (self.row.columns(), self.next.get());
-        let at = (next..all.len()).chain(0..next).find(|at| all[*at].name() == column);
-        let at = at.ok_or_else(|| PostgresError::unreadable(column))?;
-        self.next.set(at + 1);
-        rows::field(self.row, at)
-    }
-
-    fn text(&self, column: &str) -> Result<Text> {
-        Ok(self.get::<Option<&str>>(column)?.unwrap_or_default().into())
-    }
-
-    fn bytes(&self, column: &str) -> Result<Bytes> {
-        Ok(self.get::<Option<Vec<u8>>>(column)?.unwrap_or_default().into())
-    }
-
-    fn number<T: TryFrom<i64>>(&self, column: &str) -> Result<T> {
-        Ok(self.get::<i64>(column)?.try_into().map_err(|_| PostgresError::unreadable(column))?)
-    }
-
-    fn time(&self, column: &str) -> Result<Option<SystemTime>> {
-        Ok(self.get::<Option<i64>>(column)?.map(from_millis))
-    }
+    };
+    Fields::read_all(&rows?, Fields::job)
 }

@@ -8,7 +8,6 @@ use quark_core::postgres::{Parameter, PostgresError, Row};
 use quark_core::{Error, ErrorKind, Result, Text};
 
 use super::links::Links;
-use super::rows::select;
 use super::signed;
 use crate::storage::batches::Batches;
 use crate::storage::items::{PAGE_BYTES, Span};
@@ -150,10 +149,8 @@ impl Lookup for QueueLookup {
 pub(super) struct JobLookup(pub(super) Vec<u8>);
 
 impl Lookup for JobLookup {
-    const SQL: &str = select!(
-        "unnest($2, $3, $4) WITH ORDINALITY q (a_type, a_id, its_id, nth), quark.read_job($1, a_type, a_id, its_id)",
-        ", arguments, body, result, nth::int4"
-    );
+    const SQL: &str = "SELECT quark.packed(j, true), nth::int4
+        FROM unnest($2, $3, $4) WITH ORDINALITY q (a_type, a_id, its_id, nth), quark.read_job($1, a_type, a_id, its_id) j";
     const BYTES: usize = PAGE_BYTES / 16;
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
@@ -169,11 +166,9 @@ pub(super) struct StageLookup {
 }
 
 impl Lookup for StageLookup {
-    const SQL: &str = select!(
-        "unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_stage, after, most, nth),
-        quark.jobs_of_actor($1, a_type, a_id, its_stage, after, most)",
-        ", nth::int4"
-    );
+    const SQL: &str = "SELECT quark.packed(j, false), nth::int4
+        FROM unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_stage, after, most, nth),
+        quark.jobs_of_actor($1, a_type, a_id, its_stage, after, most) j";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![
@@ -192,11 +187,9 @@ pub(super) struct DelayLookup {
 }
 
 impl Lookup for DelayLookup {
-    const SQL: &str = select!(
-        "unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_due, its_number, most, nth),
-        quark.delays_of_actor($1, a_type, a_id, its_due, its_number, most)",
-        ", nth::int4"
-    );
+    const SQL: &str = "SELECT quark.packed(j, false), nth::int4
+        FROM unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_due, its_number, most, nth),
+        quark.delays_of_actor($1, a_type, a_id, its_due, its_number, most) j";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![
@@ -214,7 +207,8 @@ pub(super) struct EntryLookup {
 }
 
 impl Lookup for EntryLookup {
-    const SQL: &str = "SELECT page.*, nth::int4
+    const SQL: &str =
+        "SELECT record_send((position, kind, name, number, sent, due, value, error, note)), nth::int4
         FROM unnest($2, $3, $4, $5, $6, $7) WITH ORDINALITY q (type, id, job, after, most, room, nth),
         quark.read_entries($1, type, id, job, after, most, room) page";
     const BYTES: usize = PAGE_BYTES / 16;

@@ -14,7 +14,7 @@ DECLARE
     workers text[] := ARRAY(SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
         FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.key_1'::regproc);
     owner regrole := (SELECT relowner FROM pg_class WHERE oid = 'quark.queue'::regclass);
-    kept oid[]; living text; added text; one record;
+    kept oid[]; living text; added text; one record; copies text := ''; drops text := '';
 BEGIN
 
 IF NOT pg_has_role(owner, 'USAGE') THEN
@@ -55,33 +55,10 @@ CREATE INDEX IF NOT EXISTS queue_time ON quark.queue (cluster, part, due, type, 
 
 IF found_format < 10 THEN
     CREATE TABLE quark.job (
-        number int8 NOT NULL, sent int8 NOT NULL, part int4 NOT NULL, priority int4 NOT NULL,
-        is_task bool NOT NULL, is_problem bool NOT NULL DEFAULT false,
+        number int8 NOT NULL, sent int8 NOT NULL, part int4 NOT NULL, priority int4 NOT NULL, is_task bool NOT NULL,
         job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
-        stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
-        due int8 GENERATED ALWAYS AS (CASE
-            WHEN stage = 'ended' THEN wakes
-            WHEN verdict IS NOT NULL AND NOT was_claimed THEN 0
-            WHEN stage = 'delayed' THEN wakes
-            WHEN NOT is_first THEN NULL
-            WHEN verdict > news_read THEN 0
-            WHEN news > news_read THEN coalesce(retry_at, 0)
-            ELSE wakes END) STORED,
-        ended int8, verdict int8, journal int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
-        news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, wakes int8, retry_at int8, began int8,
-        attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
-        is_first bool NOT NULL, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false,
-        has_undos bool NOT NULL DEFAULT false,
-        method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
-        error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
-        PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
+        journal int8, method text, encoding text, sender text, parent text, body bytea NOT NULL, arguments bytea NOT NULL
     ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
-    CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
-    CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
-    CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-    CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
-        WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
-
     CREATE TABLE quark.entry (
         journal int8 NOT NULL, position int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, due int8,
         key bytea NOT NULL, kind text NOT NULL, name text NOT NULL, error text, note bytea, value bytea,
@@ -93,12 +70,6 @@ END IF;
 
 IF found_format < 12 THEN
     ALTER TABLE quark.job ADD COLUMN queue text COLLATE "C", ADD COLUMN fairness_key text COLLATE "C";
-    DROP INDEX IF EXISTS quark.job_ready;
-    CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
-        WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
-    CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
-        WITH (deduplicate_items = off)
-        WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
     -- Programs of Quark 0.5.0 and 0.6.0 have put both before the body: \xba03, two bytes of a length, and the two with a line feed.
     UPDATE quark.job SET (queue, fairness_key, body) = (
         SELECT nullif(split_part(route, E'\n', 1), ''), nullif(split_part(route, E'\n', 2), ''), substr(body, 5 + size)
@@ -108,15 +79,52 @@ END IF;
 
 IF found_format < 13 THEN
     ALTER TABLE quark.job ADD COLUMN expires int8;
-    CREATE INDEX job_expiry ON quark.job (cluster, expires)
-        WHERE expires IS NOT NULL AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended';
-    CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fairness_key, ''), number) WITH (deduplicate_items = off)
-        WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
-    CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
-        WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 END IF;
 
-CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
+-- Until the section "Code" replaces them, the views of jobs read no table. They stay for their grants, and for the views that use them.
+FOR one IN SELECT attrelid::regclass AS name, string_agg(format('NULL::%s%s AS %I', atttypid::regtype,
+        ' COLLATE ' || nullif(attcollation, 0)::regcollation, attname), ', ' ORDER BY attnum) AS columns
+    FROM pg_attribute WHERE attrelid IN (to_regclass('quark.jobs'), to_regclass('quark.steps')) GROUP BY attrelid
+LOOP
+    EXECUTE format('CREATE OR REPLACE VIEW %s AS SELECT %s', one.name, one.columns);
+END LOOP;
+
+-- The columns that a run changes move to the end. The table itself stays, with its grants and its place in publications. A change of
+-- types copies the values, because logical replication would send an update to a subscriber that has moved its own.
+DROP TRIGGER IF EXISTS route_job ON quark.job;
+DROP TRIGGER IF EXISTS set_expiry ON quark.job;
+DROP TRIGGER IF EXISTS move_expiry ON quark.job;
+DROP INDEX IF EXISTS quark.job_order, quark.job_status, quark.job_problem, quark.job_due, quark.job_ready, quark.job_routed,
+    quark.job_expiry, quark.job_queued, quark.job_timed;
+ALTER TABLE quark.job DROP CONSTRAINT IF EXISTS job_pkey, DROP COLUMN IF EXISTS due, SET (fillfactor = 40), ALTER journal DROP NOT NULL,
+    ALTER method DROP NOT NULL, ALTER encoding DROP NOT NULL, ALTER sender DROP NOT NULL, ADD is_plain bool NOT NULL DEFAULT false;
+FOR one IN SELECT split_part(definition, ' ', 1) AS name, substring(definition FROM ' .*') AS type FROM unnest(ARRAY[
+    'was_followed bool', 'is_delayed bool', 'has_undos bool', 'is_problem bool', 'retries int8', 'verdict int8', 'news int8', 'news_read int8',
+    'retry_at int8', 'began int8', 'attempts int8', 'version int8', 'wakes int8', 'ended int8', 'was_claimed bool', 'is_first bool',
+    'stage "char"', 'status text COLLATE "C"', 'holder text', 'waits_for text', 'replaced_by text', 'error text', 'watched bytea', 'note bytea',
+    'result bytea']) definition
+LOOP
+    IF found_format >= 10 THEN
+        EXECUTE format('ALTER TABLE quark.job RENAME %1$s TO old_%1$s', one.name);
+        copies := copies || format(', ALTER %1$s TYPE %2$s USING old_%1$s', one.name, one.type);
+        drops := drops || format(', DROP old_%s', one.name);
+    END IF;
+    EXECUTE format('ALTER TABLE quark.job ADD %s %s', one.name, one.type);
+END LOOP;
+EXECUTE 'ALTER TABLE quark.job ALTER part TYPE int2' || copies;
+EXECUTE 'ALTER TABLE quark.job ALTER status SET DEFAULT ''queued''' || drops;
+ALTER TABLE quark.job ADD due int8 GENERATED ALWAYS AS (CASE
+        WHEN stage = 'ended' THEN wakes
+        WHEN verdict IS NOT NULL AND NOT was_claimed THEN 0
+        WHEN stage = 'delayed' THEN wakes
+        WHEN NOT is_first THEN NULL
+        WHEN verdict > coalesce(news_read, 0) THEN 0
+        WHEN news > coalesce(news_read, 0) THEN coalesce(retry_at, 0)
+        ELSE wakes END) STORED,
+    ALTER was_followed SET DEFAULT false, ALTER has_undos SET DEFAULT false, ALTER is_problem SET DEFAULT false,
+    ALTER was_claimed SET DEFAULT false, ALTER was_followed SET NOT NULL, ALTER is_delayed SET NOT NULL, ALTER has_undos SET NOT NULL,
+    ALTER is_problem SET NOT NULL, ALTER was_claimed SET NOT NULL, ALTER is_first SET NOT NULL, ALTER stage SET NOT NULL,
+    ALTER status SET NOT NULL, ADD PRIMARY KEY (cluster, type, id, job) WITH (fillfactor = 75);
 
 INSERT INTO quark.format SELECT 'update of ' || cluster, found_format, '' FROM (
     SELECT cluster FROM quark.job UNION SELECT cluster FROM quark.queue UNION SELECT cluster FROM quark.answer) clusters
@@ -128,9 +136,6 @@ ON CONFLICT DO NOTHING;
 IF to_regproc('quark.json_1') IS NOT NULL THEN ALTER FUNCTION quark.json_1 RENAME TO as_json; END IF;
 IF to_regproc('quark.job_id_6') IS NOT NULL THEN ALTER FUNCTION quark.job_id_6 RENAME TO job_id; END IF;
 DROP TABLE IF EXISTS quark.turn;
-DROP TRIGGER IF EXISTS route_job ON quark.job;
-DROP TRIGGER IF EXISTS set_expiry ON quark.job;
-DROP TRIGGER IF EXISTS move_expiry ON quark.job;
 kept := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = 'quark'::regnamespace);
 
 -- The section "Code" of the schema.

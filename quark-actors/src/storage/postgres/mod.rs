@@ -2,6 +2,7 @@
 
 mod batch;
 mod commits;
+mod fields;
 mod front_hint;
 mod job_batch;
 mod jobs;

@@ -11,32 +11,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use quark_core::postgres::Row;
+use quark_core::postgres::Parameter;
 use quark_core::{Result, Text};
 use tokio::time::Instant;
 
+use super::fields::Fields;
 use super::front_hint::{FrontHint, ReadReport};
-use super::rows::select;
 use super::{Inner, rows, signed};
-use crate::storage::jobs::{Occasion, ReadyQuery};
+use crate::storage::jobs::{FoundTask, Occasion, ReadyQuery};
 use crate::storage::to_millis;
 
-/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last four columns.
-const READ: &str = select!(
-    "(SELECT indexes, (SELECT sum(pg_stat_get_xact_tuples_returned(one))::int8 FROM unnest(indexes) one),
-            pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched(indexes[2])
-                + pg_stat_get_xact_blocks_fetched(indexes[3]),
-            pg_sequence_last_value('quark.numbers'), CASE WHEN $7 THEN quark.has_intake($1) OR quark.has_intake($1 || ' signals') END
-        FROM CAST('{quark.job_ready,quark.job_routed,quark.job_queued,quark.job_timed}' AS regclass[]) indexes OFFSET 0
-    ) start (indexes, before, buffers_before, last_number, has_intake)
-    LEFT JOIN quark.routed_tasks($1, $2, $3, $4, $5, $6, $8, $9, $10, $11, $12, $13) ON true,
-    LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
-    ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
-    pg_stat_get_xact_tuples_returned(indexes[1]) + pg_stat_get_xact_tuples_returned(indexes[2])
-        + pg_stat_get_xact_tuples_returned(indexes[3]) + pg_stat_get_xact_tuples_returned(indexes[4]) - before AS passed,
-    pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched(indexes[2])
-        + pg_stat_get_xact_blocks_fetched(indexes[3]) - buffers_before AS buffers, last_number, has_intake"
-);
+const READ: &str = "quark.read_tasks($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)";
 const HAS_NEW: &str = "SELECT quark.has_new_tasks($1, $2, $3), pg_sequence_last_value('quark.numbers')";
 /// A read is slow if it passes over this many entries of the index for nothing.
 const MANY: usize = 5_000;
@@ -81,7 +66,12 @@ impl ReadyTasks {
     }
 
     /// `most` limits that of each demand.
-    pub(super) async fn read(&self, store: &Inner, query: &ReadyQuery, most: usize) -> Result<Vec<Row>> {
+    pub(super) async fn read(
+        &self,
+        store: &Inner,
+        query: &ReadyQuery,
+        most: usize,
+    ) -> Result<Vec<FoundTask>> {
         let (now, last, mut demands) = (&query.now, *self.last(), Vec::from_iter(&query.demands));
         demands.sort_by_key(|demand| !demand.takes_own_queue);
         let names: Vec<_> = demands.iter().map(|demand| demand.name.as_str()).collect();
@@ -114,56 +104,49 @@ impl ReadyTasks {
         }
         let (until, rounds) = (to_millis(*now), Vec::from_iter(rounds.iter().map(String::as_str)));
         let hint = *self.front_hint.lock().expect("no panic while locked");
-        let mut found = store
-            .read(
-                READ,
-                &[
-                    &names,
-                    &mosts,
-                    &lowests,
-                    &until,
-                    &taken,
-                    &is_idle,
-                    &owned,
-                    &queues,
-                    &rounds,
-                    &last_keys,
-                    &closed,
-                    &hint.front(),
-                ],
-            )
-            .await?;
-        if found.first().is_some_and(|row| matches!(row.try_get("has_intake"), Ok(Some(false)))) {
+        let front = hint.front();
+        let values: [&dyn Parameter; 12] = [
+            &names, &mosts, &lowests, &until, &taken, &owned, &queues, &rounds, &last_keys, &closed, &front,
+            &is_idle,
+        ];
+        let answer = store.read(READ, &values).await?;
+        let mut first = answer.first().map_or(Ok(&[][..]), |row| rows::field(row, 0))?;
+        let (passed, buffers, last_number, has_no_intake): (i64, _, _, _) =
+            Fields::read(&mut first, |it| (it.number(), it.number(), it.number_or_null(), it.flag()))?;
+        let mut found = Vec::with_capacity(answer.len());
+        if !first.is_empty() {
+            found.push(Fields::read(&mut first, Fields::task)?);
+        }
+        for row in &answer[1..] {
+            found.push(Fields::read(&mut rows::field(row, 0)?, Fields::task)?);
+        }
+        if has_no_intake {
             *self.intake_seen_empty.lock().expect("no panic while locked") = Some(began);
         }
-        let column = |name: &str| found.first().and_then(|row| row.try_get::<_, i64>(name).ok());
-        let passed = column("passed").unwrap_or(0);
-        let is_dear = passed >= signed(SOME + 3 * (found.len() + taken.len()));
+        let is_dear = passed >= signed(SOME + 3 * (answer.len() + taken.len()));
         self.was_dear.store(is_dear, Ordering::Relaxed);
         let oldest_routed =
             is_dear.then(|| found.iter().filter_map(number_if_routed_at_once).min()).flatten();
-        let report = ReadReport { began, is_dear, buffers: column("buffers").unwrap_or(0), oldest_routed };
+        let report = ReadReport { began, is_dear, buffers, oldest_routed };
         *self.front_hint.lock().expect("no panic while locked") = hint.after(report);
         let next = match last {
-            _ if passed < signed(MANY + found.len() + taken.len()) => LastRead::Fast,
+            _ if passed < signed(MANY + answer.len() + taken.len()) => LastRead::Fast,
             LastRead::Fast => LastRead::Slow,
             _ => LastRead::SlowAgain {
                 time: *now,
                 pause: PAUSE.mul_f64(passed as f64 / MANY as f64),
-                last_number: column("last_number"),
+                last_number,
             },
         };
         *self.last() = next;
         store.upkeep.set_slow_reads(matches!(next, LastRead::SlowAgain { .. }));
-        found.retain(|row| matches!(row.try_get::<_, Option<&[u8]>>(0), Ok(Some(_))));
         Ok(found)
     }
 }
 
 /// Returns the number of a task that is routed and was not due at a time.
-fn number_if_routed_at_once(task: &Row) -> Option<i64> {
-    let has = |column: &str| matches!(task.try_get::<_, Option<&str>>(column), Ok(Some(_)));
-    let number = |column: &str| task.try_get::<_, i64>(column).ok();
-    let is_due_at_once = number("wakes") == Some(0) || number("news") > number("news_read");
-    number("number").filter(|_| is_due_at_once && (has("queue") || has("fairness_key")))
+fn number_if_routed_at_once(task: &FoundTask) -> Option<i64> {
+    let row = task.row();
+    let is_due_at_once = row.state.wakes == Some(SystemTime::UNIX_EPOCH) || row.news > row.state.news_read;
+    (is_due_at_once && row.start.is_routed()).then_some(row.number.cast_signed())
 }

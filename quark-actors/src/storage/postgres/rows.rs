@@ -12,21 +12,6 @@ use crate::storage::items::{Generation, ItemPage};
 use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
-/// Completes a statement that reads jobs without their values.
-macro_rules! select {
-    ($rest:literal $(, $values:literal)?) => {
-        concat!(
-            "SELECT job, type, id, sender, sent, method, encoding, parent, priority, is_task, queue, fairness_key, version, status, holder,
-            was_claimed, is_delayed, has_undos, is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for,
-            error, replaced_by, note, number, is_first, news, verdict",
-            $($values,)?
-            " FROM ",
-            $rest
-        )
-    };
-}
-pub(super) use select;
-
 /// The column `body` of a reminder. It is stored, so its form is frozen.
 #[derive(Message)]
 struct ReminderBody {

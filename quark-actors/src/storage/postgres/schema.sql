@@ -69,57 +69,39 @@ CREATE TABLE quark.message (
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
 CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue < 0;
 
--- What is empty is null. An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or
--- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
--- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
--- A task that nobody runs is found by the workers, in `job_ready`. No job waits behind one that `is_first`, unless that `was_followed`.
--- A task whose start names a `queue` or a `fairness_key` is *routed*, and is found in `job_routed` instead. A worker of all
--- queues finds those that name one in `job_queued`. `job_timed` has those that are due at a time by their keys.
--- A task whose code must begin by the time `expires` is also in `job_expiry`.
+-- An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or 'ended'. The column keeps
+-- the first letter, and so does each literal that it is compared with. `version` is the claim of the silo `holder`. `news` counts what
+-- others have told the job, and `verdict` is its value when the job was told to end. Without news that it has not read, the job is `due`
+-- when it `wakes`; one that has ended is forgotten then.
+-- No job waits behind one that `is_first`, unless that `was_followed`. A job `is_plain` if its actor's id is made of its own, until it
+-- shares the order with another job. The section "Code" has the indexes.
 --
--- Each claim and each end adds to all indexes. That costs least if their columns come first, if they begin with one that differs from row
--- to row, and if they do not look for duplicates.
+-- What is empty is null, and so may be the counts and the version while they are 0. A null `journal` is the `number`. Null also stands for
+-- the `method` 'run', the `encoding` 'json' and the `sender` 'outside'.
+--
+-- Each claim and each end writes a new version of the row. If that fits on the page of the old one, the log only gets the part from the
+-- first byte that differs to the last. So pages are left more than half empty, and the columns are sorted by how often they change.
 CREATE TABLE quark.job (
-    number int8 NOT NULL, sent int8 NOT NULL, part int4 NOT NULL, priority int4 NOT NULL,
-    is_task bool NOT NULL, is_problem bool NOT NULL DEFAULT false,
+    number int8 NOT NULL, sent int8 NOT NULL, part int2 NOT NULL, priority int4 NOT NULL, is_task bool NOT NULL,
     job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
-    stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
+    journal int8, method text, encoding text, sender text, parent text,
+    body bytea NOT NULL, arguments bytea NOT NULL, queue text COLLATE "C", fairness_key text COLLATE "C", expires int8,
+    is_plain bool NOT NULL DEFAULT false, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL,
+    has_undos bool NOT NULL DEFAULT false, is_problem bool NOT NULL DEFAULT false,
+    retries int8, verdict int8, news int8, news_read int8, retry_at int8, began int8, attempts int8, version int8, wakes int8, ended int8,
+    was_claimed bool NOT NULL DEFAULT false, is_first bool NOT NULL, stage "char" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
+    holder text, waits_for text, replaced_by text, error text, watched bytea, note bytea, result bytea,
     due int8 GENERATED ALWAYS AS (CASE
         WHEN stage = 'ended' THEN wakes
         WHEN verdict IS NOT NULL AND NOT was_claimed THEN 0
         WHEN stage = 'delayed' THEN wakes
         WHEN NOT is_first THEN NULL
-        WHEN verdict > news_read THEN 0
-        WHEN news > news_read THEN coalesce(retry_at, 0)
+        WHEN verdict > coalesce(news_read, 0) THEN 0
+        WHEN news > coalesce(news_read, 0) THEN coalesce(retry_at, 0)
         ELSE wakes END) STORED,
-    ended int8, verdict int8, journal int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
-    news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, wakes int8, retry_at int8, began int8,
-    attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
-    is_first bool NOT NULL, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false,
-    has_undos bool NOT NULL DEFAULT false,
-    method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
-    error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
-    queue text COLLATE "C", fairness_key text COLLATE "C", expires int8,
-    PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
-) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
--- `number > 0`, `status <> ''` and `due >= 0` exclude nothing. Only the statements that an index is for have them, so no other can take it.
-CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
-CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
-CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
-CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
-CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
-CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
-    WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
-CREATE INDEX job_expiry ON quark.job (cluster, expires)
-    WHERE expires IS NOT NULL AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended';
-CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fairness_key, ''), number) WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
-CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
-    WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+    PRIMARY KEY (cluster, type, id, job) WITH (fillfactor = 75)
+) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on,
+    fillfactor = 40);
 
 -- `key` is the `index_key` of `kind` and `name`.
 CREATE TABLE quark.entry (
@@ -140,6 +122,44 @@ CREATE TABLE quark.discarded (items int8 NOT NULL, low bytea NOT NULL, high byte
 CREATE SEQUENCE quark.numbers;
 
 ---------------------------------------------------------------- Code
+
+---------------------------------------------------------------- The indexes of jobs
+
+-- Each version of a row adds an entry to each index whose condition it meets, and those are most of the cost of a task. So beside the
+-- primary key, a plain task has two entries while it is queued, one while it runs, and two when it is done. Indexes cost less if they do
+-- not look for duplicates.
+
+-- The jobs of an actor. `plain_job` finds the one that is missing here.
+CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE NOT is_plain;
+-- `due >= 0` excludes nothing. Only the statement that the index is for has it, so no other can take it.
+CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
+
+-- Lists and counts. Each job is in one of the first three. Slots limit the jobs that run, so those are sorted when they are read.
+CREATE INDEX job_running ON quark.job (cluster, part) WITH (deduplicate_items = off) WHERE status = 'running';
+CREATE INDEX job_done ON quark.job (cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off, fillfactor = 100)
+    WHERE status = 'done';
+CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off, fillfactor = 100)
+    WHERE status NOT IN ('running', 'done');
+CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
+
+-- The scanners of silos read these two, and `job_running`. `job_expiry` has the tasks whose code must begin by the time `expires`.
+CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND status <> 'running' AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
+CREATE INDEX job_expiry ON quark.job (cluster, expires)
+    WHERE expires IS NOT NULL AND began IS NULL AND coalesce(retries, 0) = 0 AND verdict IS NULL AND stage <> 'ended';
+
+-- Workers find a task that nobody runs in `job_ready`. A task whose start names a `queue` or a `fairness_key` is *routed*, and is in
+-- `job_routed` instead. A worker of all queues finds those that name one in `job_queued`. `job_timed` has those that are due at a time,
+-- by their keys.
+CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off, fillfactor = 100)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
+CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
+    WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fairness_key, ''), number) WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
+CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
+    WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 
 ---------------------------------------------------------------- The arguments of a commit
 
@@ -227,6 +247,16 @@ $$;
 
 CREATE OR REPLACE FUNCTION quark.now_ms() RETURNS int8 LANGUAGE sql AS $$
     SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::int8
+$$;
+
+-- Returns the id of a task that was started without one. It is made of the first half of the job's id.
+CREATE OR REPLACE FUNCTION quark.made_id(job bytea) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT '~' || encode(substr(job, 1, 8), 'hex')
+$$;
+
+-- Reverses that. Returns null for any other id.
+CREATE OR REPLACE FUNCTION quark.half_of_job(id text) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN octet_length(id) = 17 AND id ~ '^~[0-9a-f]{16}$' THEN decode(substr(id, 2), 'hex') END
 $$;
 
 -- Returns a value without its shape, which stands between the bytes C1 "quark" and the next C1.
@@ -389,6 +419,15 @@ AS $$ BEGIN
     ORDER BY p.n LIMIT most;
 END $$;
 
+-- Returns a job as one value, which `fields.rs` reads. The planner puts this in the place of each call.
+CREATE OR REPLACE FUNCTION quark.packed(j quark.job, with_values bool) RETURNS bytea LANGUAGE sql STABLE AS $$
+    SELECT record_send((j.job, j.type, j.id, coalesce(j.sender, 'outside'), j.sent, coalesce(j.method, 'run'),
+        coalesce(j.encoding, 'json'), j.parent, j.priority, j.is_task, j.queue, j.fairness_key,
+        j.version, j.status, j.holder, j.was_claimed, j.is_delayed, j.has_undos, j.is_problem, j.news_read, j.wakes, j.retry_at, j.watched,
+        j.began, j.ended, j.attempts, j.retries, j.waits_for, j.error, j.replaced_by, j.note, j.number, j.is_first, j.news, j.verdict,
+        CASE WHEN with_values THEN j.body END, CASE WHEN with_values THEN j.arguments END, CASE WHEN with_values THEN j.result END))
+$$;
+
 -- Returns a job of an actor; without `its_id`, the first of its order.
 CREATE OR REPLACE FUNCTION quark.read_job(cl text, a_type text, a_id text, its_id bytea) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
@@ -400,13 +439,41 @@ AS $$ BEGIN
     END IF;
 END $$;
 
+-- Returns the job of an actor that `job_order` lacks, if any. The planner puts this in the place of each call.
+CREATE OR REPLACE FUNCTION quark.plain_job(cl text, a_type text, a_id text) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND is_plain
+        AND job BETWEEN quark.half_of_job(a_id) AND quark.half_of_job(a_id) || '\xffffffffffffffff'::bytea
+$$;
+
+-- The same for the jobs of an actor that have not ended.
+CREATE OR REPLACE FUNCTION quark.open_jobs(cl text, a_type text, a_id text) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND NOT is_plain
+        ORDER BY stage, number)
+    UNION ALL SELECT * FROM quark.plain_job(cl, a_type, a_id) WHERE stage <> 'ended'
+$$;
+
 CREATE OR REPLACE FUNCTION quark.jobs_of_actor(cl text, a_type text, a_id text, its_stage text, after int8, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
-    RETURN QUERY SELECT * FROM quark.job
-    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage AND number > 0 AND number > after ORDER BY number LIMIT most;
+    -- Most actors cannot have a plain job, and are spared the search for it.
+    IF quark.half_of_job(a_id) IS NULL THEN
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage::"char" AND NOT is_plain AND number > after
+        ORDER BY number LIMIT most;
+    ELSE
+        RETURN QUERY SELECT * FROM quark.jobs_after(cl, a_type, a_id, its_stage::"char", after, its_stage::"char", most);
+    END IF;
 END $$;
+
+-- Returns the jobs of an actor by their stages and numbers, from after the given ones up to the stage `high`.
+CREATE OR REPLACE FUNCTION quark.jobs_after(cl text, a_type text, a_id text, low "char", after int8, high "char", most int8)
+RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND (stage, number) > (low, after) AND stage <= high
+        AND NOT is_plain ORDER BY stage, number LIMIT most)
+    UNION ALL (SELECT * FROM quark.plain_job(cl, a_type, a_id) WHERE (stage, number) > (low, after) AND stage <= high)
+    ORDER BY stage, number LIMIT most
+$$;
 
 -- Returns the delayed jobs of an actor that are due after the one that is named.
 CREATE OR REPLACE FUNCTION quark.delays_of_actor(cl text, a_type text, a_id text, its_due int8, its_number int8, most int8)
@@ -422,16 +489,18 @@ CREATE OR REPLACE FUNCTION quark.jobs_of_actors(cl text, a_type text, a_id text,
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
-    IF end_id IS NULL THEN
-        RETURN QUERY SELECT * FROM quark.job
-        WHERE cluster = cl AND (type, id, stage, number) > (a_type, a_id, its_stage, after) AND number > 0
-        ORDER BY type, id, stage, number LIMIT most;
-    ELSE
-        RETURN QUERY SELECT * FROM quark.job
-        WHERE cluster = cl AND type = a_type AND (id, stage, number) > (a_id, its_stage, after) AND id < end_id AND number > 0
-        ORDER BY id, stage, number LIMIT most;
-    END IF;
+    RETURN QUERY WITH RECURSIVE actors (type, id, stage, number) AS (
+        SELECT a_type COLLATE "C", a_id COLLATE "C", its_stage::"char", after
+        UNION ALL SELECT next.type, next.id, '', 0 FROM actors a, LATERAL (
+            SELECT type, id FROM quark.job WHERE cluster = cl AND (type, id) > (a.type, a.id) ORDER BY type, id LIMIT 1) next
+        WHERE end_id IS NULL OR next.type = a_type AND next.id < end_id)
+    SELECT j.* FROM actors a, quark.jobs_after(cl, a.type, a.id, a.stage, a.number, 'ordered', most) j LIMIT most;
 END $$;
+
+-- The rows of `job_running` in a range of partitions. The order picks that index.
+CREATE OR REPLACE FUNCTION quark.running(cl text, low int4, high int4) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    SELECT * FROM quark.job WHERE status = 'running' AND cluster = cl AND part BETWEEN low AND high ORDER BY part
+$$;
 
 -- Returns the jobs of these partitions that are due by `until`, in the partition `a_part` only those after the one that is named.
 CREATE OR REPLACE FUNCTION quark.due_jobs(cl text, parts int4[], until int8, a_part int4, its_due int8, its_number int8, most int8)
@@ -439,8 +508,11 @@ RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN QUERY SELECT j.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
-        SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL)
-            AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number)
+        (SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until AND status <> 'running'
+            AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL)
+            AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number) ORDER BY due, number LIMIT most)
+        UNION ALL (SELECT * FROM quark.running(cl, p.part, p.part)
+            WHERE due <= until AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number))
         ORDER BY due, number LIMIT most) j
     ORDER BY p.n LIMIT most;
 END $$;
@@ -451,7 +523,7 @@ RETURNS TABLE (job bytea, type text, id text, expires int8) LANGUAGE plpgsql STA
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN QUERY SELECT j.job, j.type, j.id, j.expires FROM quark.job j
-    WHERE cluster = cl AND j.expires <= until AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended' AND part = ANY (parts)
+    WHERE cluster = cl AND j.expires <= until AND began IS NULL AND coalesce(retries, 0) = 0 AND verdict IS NULL AND stage <> 'ended' AND part = ANY (parts)
     ORDER BY j.expires LIMIT most;
 END $$;
 
@@ -510,8 +582,9 @@ BEGIN
     END LOOP;
     IF next_due < 9223372036854775807 THEN
         RETURN QUERY SELECT * FROM quark.job
-        WHERE cluster = cl AND type = next_one.type AND priority = next_one.priority AND due = next_due AND number = next_one.number
-            AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
+        WHERE cluster = cl AND type = next_one.type AND priority = next_one.priority AND due = next_due AND number >= next_one.number
+            AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
+        ORDER BY number LIMIT 1;
     END IF;
 END $$;
 
@@ -583,6 +656,34 @@ BEGIN
         END LOOP;
     END LOOP;
 END $$;
+
+-- The read of workers. It returns the `routed_tasks` as `packed` values, and small ones with their arguments. The first value begins with a
+-- record, and has only that if there is no task: the index entries that the read has passed, the buffers that it has touched, the last
+-- of `quark.numbers` and, if the worker `is_idle`, whether the intake is empty.
+CREATE OR REPLACE FUNCTION quark.read_tasks(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
+    queues text[], rounds text[], last_keys text[], closed int8[], front int8, is_idle bool) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET jit = off
+AS $$
+DECLARE
+    passed int8 := quark.passed_entries(); buffers int8 := quark.touched_buffers();
+    last_number int8 := pg_sequence_last_value('quark.numbers'); tasks bytea[];
+BEGIN
+    tasks := ARRAY(SELECT quark.packed(j, j.result IS NULL AND octet_length(j.arguments) + octet_length(j.body) <= 2048)
+        FROM quark.routed_tasks(cl, names, mosts, lowests, until, taken, owned, queues, rounds, last_keys, closed, front) j);
+    tasks[1] := record_send((quark.passed_entries() - passed, quark.touched_buffers() - buffers, last_number,
+        is_idle AND NOT quark.has_intake(cl) AND NOT quark.has_intake(cl || ' signals'))) || coalesce(tasks[1], '');
+    RETURN QUERY SELECT unnest(tasks);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.passed_entries() RETURNS int8 LANGUAGE sql AS $$
+    SELECT pg_stat_get_xact_tuples_returned('quark.job_ready'::regclass) + pg_stat_get_xact_tuples_returned('quark.job_routed'::regclass)
+        + pg_stat_get_xact_tuples_returned('quark.job_queued'::regclass) + pg_stat_get_xact_tuples_returned('quark.job_timed'::regclass)
+$$;
+
+CREATE OR REPLACE FUNCTION quark.touched_buffers() RETURNS int8 LANGUAGE sql AS $$
+    SELECT pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched('quark.job_routed'::regclass)
+        + pg_stat_get_xact_blocks_fetched('quark.job_queued'::regclass)
+$$;
 
 -- Returns a number up to `front`, below which no task of a lane is due at once. Its bitmap scan visits each page of the table only once.
 -- It gives up and returns 0 if the guess is far off.
@@ -711,40 +812,38 @@ CREATE OR REPLACE FUNCTION quark.has_new_tasks(cl text, names text[], since int8
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN EXISTS (SELECT FROM unnest(names) name, LATERAL (
-        SELECT FROM quark.job WHERE status <> '' AND status = 'queued' AND cluster = cl AND type = name AND coalesce(ended, sent) > since
+        SELECT FROM quark.job WHERE status = 'queued' AND cluster = cl AND type = name AND coalesce(ended, sent) > since
         ORDER BY coalesce(ended, sent) DESC LIMIT 1) new_one);
 END $$;
 
--- Returns the newest jobs of each type, or of one, before the one that is named. `class` is a status, or 'problem'.
+-- Returns the newest jobs of each type, or of one, before the one that is named. `class` is a status, or 'problem'. The index depends on
+-- it, so each call is planned.
 CREATE OR REPLACE FUNCTION quark.newest_jobs(cl text, class text, only_type text, since int8, its_number int8, most int8)
-RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-AS $$
-DECLARE a_type text := '';
-BEGIN
-    LOOP
-        a_type := CASE WHEN only_type <> '' THEN nullif(only_type, a_type)
-            WHEN class = 'problem' THEN (SELECT type FROM quark.job WHERE is_problem AND cluster = cl AND type > a_type ORDER BY type LIMIT 1)
-            ELSE (SELECT type FROM quark.job WHERE status <> '' AND status = class AND cluster = cl AND type > a_type ORDER BY type LIMIT 1)
-            END;
-        EXIT WHEN a_type IS NULL;
-        IF class = 'problem' THEN
-            RETURN QUERY SELECT * FROM quark.job
-            WHERE is_problem AND cluster = cl AND type = a_type AND (coalesce(ended, sent), number) < (since, its_number)
-            ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
-        ELSE
-            RETURN QUERY SELECT * FROM quark.job
-            WHERE status <> '' AND status = class AND cluster = cl AND type = a_type AND (coalesce(ended, sent), number) < (since, its_number)
-            ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
-        END IF;
-    END LOOP;
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET jit = off
+AS $$ BEGIN
+    IF class = 'running' THEN
+        RETURN QUERY SELECT * FROM quark.running(cl, 0, 1023) WHERE only_type IN ('', type) AND (coalesce(ended, sent), number) < (since, its_number)
+        ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
+        RETURN;
+    END IF;
+    RETURN QUERY WITH RECURSIVE listed AS NOT MATERIALIZED (
+        SELECT * FROM quark.job WHERE cluster = cl AND CASE class WHEN 'problem' THEN is_problem ELSE status = class END
+    ), types (name) AS (
+        SELECT only_type COLLATE "C"
+        UNION ALL SELECT (SELECT type FROM listed WHERE type > name ORDER BY type, coalesce(ended, sent) LIMIT 1)
+        FROM types WHERE name IS NOT NULL AND only_type = '')
+    SELECT j.* FROM types, LATERAL (SELECT * FROM listed WHERE type = name AND (coalesce(ended, sent), number) < (since, its_number)
+        ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most) j;
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.read_entries(cl text, a_type text, a_id text, its_id bytea, after int8, most int8, room int8)
 RETURNS SETOF quark.entry LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
-DECLARE its_journal int8 := (SELECT journal FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id); e quark.entry;
+DECLARE
+    its_journal int8 := (SELECT coalesce(journal, number) FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id);
+    e quark.entry;
 BEGIN
     FOR e IN SELECT * FROM quark.entry WHERE journal = its_journal AND position > 0 AND position > after ORDER BY position LIMIT most LOOP
         RETURN NEXT e;
@@ -1203,7 +1302,7 @@ END $$;
 --   'job news'      It adds an entry to a job with news that the run has not read.
 --   'entry news'    The same for the `nth` shortened commit.
 --
--- Jobs are locked only under the lock of their actor, or without waiting. So their order cannot cause a deadlock.
+-- Jobs are locked only under the lock of their actor, or without waiting for long. So their order cannot cause a deadlock.
 CREATE OR REPLACE FUNCTION quark.commit_with_jobs(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
     conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
     queues quark.queue_change[], job_conditions quark.job_condition[], job_changes quark.job_change[],
@@ -1254,7 +1353,7 @@ BEGIN
     END IF;
     -- Last, because no lock may be waited for after theirs.
     IF cardinality(stepping) > 0 THEN verdicts := verdicts || quark.add_entries(cl, stepping, steps); END IF;
-    IF cardinality(updated) > 0 THEN verdicts := verdicts || quark.update_jobs(cl, updated, states); END IF;
+    IF cardinality(updated) > 0 THEN verdicts := verdicts || quark.update_jobs(cl, updated, states, false); END IF;
     IF cardinality(forgotten) > 0 THEN verdicts := verdicts || quark.forget_jobs(cl, forgotten); END IF;
     RETURN verdicts;
 END $$;
@@ -1266,20 +1365,19 @@ BEGIN
     FOR n IN 1..cardinality(conditions) LOOP
         c := conditions[n];
         IF c.kind = 'no undos' THEN
-            holds := (SELECT number FROM quark.job
-                WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered') AND number > 0 AND has_undos ORDER BY stage, number LIMIT 1) IS NULL;
+            holds := (SELECT number FROM quark.open_jobs(cl, c.type, c.id) WHERE has_undos LIMIT 1) IS NULL;
         ELSIF c.kind = 'none after' THEN
-            holds := (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered')
-                AND number > 0 AND number > c.number ORDER BY stage, number LIMIT 1) IS NULL;
+            holds := (SELECT number FROM quark.open_jobs(cl, c.type, c.id) WHERE number > c.number LIMIT 1) IS NULL;
         ELSE
-            SELECT journal, version, news INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
+            SELECT coalesce(journal, number) AS journal, version, news INTO j FROM quark.job
+            WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
             IF c.kind = 'no entry' THEN
                 -- A statement of its own, which sees what was added while the lock was waited for.
                 holds := NOT EXISTS (SELECT FROM quark.entry WHERE key = quark.index_key(c.key) AND journal = j.journal AND number >= c.number);
             ELSIF c.kind = 'is absent' THEN
                 holds := NOT FOUND;
             ELSE
-                holds := c.number = CASE c.kind WHEN 'version' THEN j.version ELSE j.news END;
+                holds := FOUND AND c.number = coalesce(CASE c.kind WHEN 'version' THEN j.version ELSE j.news END, 0);
             END IF;
         END IF;
         IF holds IS NOT TRUE THEN unmet := unmet || (before + n); END IF;
@@ -1292,8 +1390,12 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.hold_front(cl text, a_type text, a_id text) RETURNS bool LANGUAGE plpgsql AS $$
 DECLARE front record;
 BEGIN
+    IF quark.half_of_job(a_id) IS NOT NULL THEN
+        UPDATE quark.job SET is_plain = false WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered'
+            AND job = (SELECT job FROM quark.plain_job(cl, a_type, a_id) WHERE stage = 'ordered');
+    END IF;
     SELECT job, is_first AND was_followed AS is_marked INTO front FROM quark.job
-    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND number > 0 ORDER BY number LIMIT 1 FOR NO KEY UPDATE;
+    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND NOT is_plain ORDER BY number LIMIT 1 FOR NO KEY UPDATE;
     IF NOT front.is_marked THEN
         UPDATE quark.job SET is_first = true, was_followed = true WHERE job = front.job AND cluster = cl AND type = a_type AND id = a_id;
     END IF;
@@ -1307,15 +1409,16 @@ BEGIN
     WITH given AS MATERIALIZED (
         SELECT c.*, cardinality(c.starts) > 0 AND cardinality(c.states) > 0
             AND (SELECT number FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id) IS NULL
-            AND (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
-                ORDER BY number LIMIT 1) IS NULL AS is_new
+            AND (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND NOT is_plain
+                ORDER BY number LIMIT 1) IS NULL
+            AND (SELECT number FROM quark.plain_job(cl, c.type, c.id) WHERE stage = 'ordered') IS NULL AS is_new
         FROM unnest(changes) c
     ), added AS (
-        INSERT INTO quark.job (journal, number, job, cluster, type, id, is_first, part, sender, sent, method, encoding, parent, priority,
+        INSERT INTO quark.job (number, job, cluster, type, id, is_plain, is_first, part, sender, sent, method, encoding, parent, priority,
             is_task, arguments, body, queue, fairness_key, expires, version, stage, status, holder, was_claimed, is_delayed, has_undos,
             is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for, error, replaced_by, note, result)
-        SELECT nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, true, b.part, b.sender, b.sent, b.method,
-            b.encoding, b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, s.*
+        SELECT nextval('quark.numbers'), c.job, cl, c.type, c.id, c.id = quark.made_id(c.job), true, b.part, b.sender, b.sent,
+            b.method, b.encoding, b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, s.*
         FROM given c, unnest(c.starts) b, unnest(c.states) s WHERE c.is_new)
     SELECT ARRAY(SELECT is_new FROM given) INTO is_done;
     RETURN is_done;
@@ -1345,18 +1448,20 @@ BEGIN
             CONTINUE WHEN is_started[n];
             b := c.starts[1];
             is_front := b.delayed_until IS NULL AND NOT quark.hold_front(cl, c.type, c.id);
-            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
-                arguments, body, queue, fairness_key, expires, is_first, is_delayed, stage, wakes)
-            VALUES (nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
+            INSERT INTO quark.job (number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
+                arguments, body, queue, fairness_key, expires, is_first, is_delayed, stage, wakes, is_plain)
+            VALUES (nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
                 b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, is_front, b.delayed_until IS NOT NULL,
-                CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0))
+                CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0),
+                c.id = quark.made_id(c.job) AND (is_front OR b.delayed_until IS NOT NULL))
             ON CONFLICT DO NOTHING;
             IF NOT (FOUND AND is_front) THEN verdicts := array_append(verdicts, concat('job behind,', n)); END IF;
             CONTINUE WHEN c.action = 'start';
             c.action := 'update if first';
         END IF;
 
-        SELECT journal, number, stage, is_first, news, retries INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
+        SELECT coalesce(journal, number) AS journal, stage, is_first, news, coalesce(retries, 0) AS retries INTO j FROM quark.job
+        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
         CONTINUE WHEN NOT FOUND OR c.action = 'update if first' AND NOT j.is_first;
         s := c.states[1]; e := c.entries[1];
         CASE c.action
@@ -1364,9 +1469,9 @@ BEGIN
             joins := s.stage = 'ordered' AND j.stage <> 'ordered';
             is_front := CASE WHEN joins THEN NOT quark.hold_front(cl, c.type, c.id) ELSE j.is_first AND s.stage = 'ordered' END;
             -- Workers take the tasks of one time by their numbers. With a new one, a task would wait until all others have joined too.
-            is_renumbered := joins AND (j.stage = 'ended' OR (SELECT number FROM quark.job
-                WHERE cluster = cl AND type = c.type AND id = c.id AND number > 0 AND number <> j.number ORDER BY stage, number LIMIT 1) IS NOT NULL);
+            is_renumbered := joins AND (j.stage = 'ended' OR (SELECT count(*) FROM quark.jobs_after(cl, c.type, c.id, '', 0, 'ordered', 2)) > 1);
             UPDATE quark.job SET is_first = is_front, number = CASE WHEN is_renumbered THEN nextval('quark.numbers') ELSE number END,
+                journal = CASE WHEN is_renumbered THEN j.journal ELSE journal END, is_plain = is_plain AND (is_front OR NOT joins),
                 version = s.version, stage = s.stage, status = s.status, holder = s.holder, was_claimed = s.was_claimed,
                 is_delayed = s.is_delayed, has_undos = s.has_undos, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
                 retry_at = s.retry_at, watched = s.watched, began = s.began, ended = s.ended, attempts = s.attempts, retries = s.retries,
@@ -1380,21 +1485,21 @@ BEGIN
         WHEN 'tell' THEN
             CONTINUE WHEN j.stage = 'ended' AND e.kind <> 'child' OR c.number <> j.retries;
             CONTINUE WHEN NOT quark.add_entry(j.journal, e);
-            UPDATE quark.job SET news = news + 1, verdict = CASE WHEN e.key = 'verdict ' THEN news + 1 ELSE verdict END
+            UPDATE quark.job SET news = coalesce(news, 0) + 1, verdict = CASE WHEN e.key = 'verdict ' THEN coalesce(news, 0) + 1 ELSE verdict END
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'replace' THEN
             UPDATE quark.job SET arguments = c.key WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'set expiry' THEN
             UPDATE quark.job SET expires = c.number WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'wake' THEN
-            UPDATE quark.job SET news = news + 1 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+            UPDATE quark.job SET news = coalesce(news, 0) + 1 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'retry' THEN
             CONTINUE WHEN j.stage <> 'ended' OR c.number <> j.retries;
             DELETE FROM quark.entry WHERE key = 'verdict ' AND journal = j.journal;
             is_front := NOT quark.hold_front(cl, c.type, c.id);
-            UPDATE quark.job SET is_first = is_front, number = nextval('quark.numbers'), version = c.version, stage = 'ordered',
-                status = 'queued', is_delayed = false, is_problem = false, verdict = NULL, wakes = 0, retry_at = NULL, ended = NULL,
-                retries = retries + 1
+            UPDATE quark.job SET is_first = is_front, is_plain = is_plain AND is_front, number = nextval('quark.numbers'), version = c.version,
+                stage = 'ordered', status = 'queued', is_delayed = false, is_problem = false, verdict = NULL, wakes = 0, retry_at = NULL,
+                ended = NULL, retries = j.retries + 1, journal = j.journal
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'remove' THEN
             DELETE FROM quark.entry WHERE key = quark.index_key(c.key) AND journal = j.journal AND c.key <> 'verdict ';
@@ -1423,8 +1528,8 @@ BEGIN
     WITH held AS MATERIALIZED (
         SELECT c.*, j.journal, j.news > c.its_number AS has_news
         FROM unnest(jobs, entries) c LEFT JOIN LATERAL (
-            SELECT journal, news FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version
-            FOR NO KEY UPDATE SKIP LOCKED) j ON true
+            SELECT coalesce(journal, number) AS journal, coalesce(news, 0) AS news FROM quark.job
+            WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version FOR NO KEY UPDATE SKIP LOCKED) j ON true
     ), added AS (
         INSERT INTO quark.entry AS old
         SELECT journal, nextval('quark.numbers'), number, sent, due, quark.index_key(key), kind, name, error, note, value
@@ -1439,25 +1544,34 @@ END $$;
 
 -- Claims, suspensions and ends. The job must be first, and must leave its place only if no other waits for that. Its `has_undos` must
 -- stay, because the condition 'no undos' locks only the actor.
-CREATE OR REPLACE FUNCTION quark.update_jobs(cl text, jobs quark.job_hold[], states quark.job_state[]) RETURNS text[]
-LANGUAGE plpgsql AS $$
-DECLARE held tid[]; done int4[];
+--
+-- A lock of its own is needed only if the conditions read other rows, or if another transaction may hold the job (`xmax`). Otherwise the
+-- update is the lock, and misses a row that has changed meanwhile. If it must wait for one, a second attempt locks all jobs first.
+CREATE OR REPLACE FUNCTION quark.update_jobs(cl text, jobs quark.job_hold[], states quark.job_state[], locks_all bool) RETURNS text[]
+LANGUAGE plpgsql SET lock_timeout = '5ms' AS $$
+DECLARE held tid[]; done int4[]; ignored text;
 BEGIN
+    IF locks_all THEN ignored := set_config('lock_timeout', '4s', true); END IF;
     held := ARRAY(SELECT (
-        SELECT ctid FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version
-        FOR NO KEY UPDATE SKIP LOCKED) FROM unnest(jobs) c);
+        SELECT CASE WHEN NOT (locks_all OR j.was_followed OR c.its_key IS NOT NULL OR j.xmax <> 0) THEN j.ctid ELSE (
+            SELECT ctid FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version
+            FOR NO KEY UPDATE SKIP LOCKED) END
+        FROM quark.job j WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version
+    ) FROM unnest(jobs) c);
     -- A statement of its own, which sees the entries and the jobs that were added before the locks.
     WITH updated AS (
         UPDATE quark.job j SET is_first = (c.stage = 'ordered'), version = c.version, stage = c.stage, status = c.status, holder = c.holder,
-            was_claimed = c.was_claimed, is_delayed = c.is_delayed, is_problem = c.is_problem, news_read = c.news_read, wakes = c.wakes,
-            retry_at = c.retry_at, watched = c.watched, began = c.began, ended = c.ended, attempts = c.attempts, retries = c.retries,
+            was_claimed = c.was_claimed, is_delayed = c.is_delayed, is_problem = c.is_problem, news_read = nullif(c.news_read, 0), wakes = c.wakes,
+            retry_at = c.retry_at, watched = c.watched, began = c.began, ended = c.ended, attempts = c.attempts, retries = nullif(c.retries, 0),
             waits_for = c.waits_for, error = c.error, replaced_by = c.replaced_by, note = c.note, result = coalesce(c.result, j.result)
         FROM unnest(held, jobs, states) c (its_row)
-        WHERE j.ctid = c.its_row AND j.is_first AND j.has_undos = c.has_undos
-            AND CASE WHEN c.its_key IS NULL THEN coalesce(j.news = c.its_number, true)
-                ELSE (SELECT number >= c.its_number FROM quark.entry WHERE key = quark.index_key(c.its_key) AND journal = j.journal) IS NOT TRUE END
+        -- After a wait, older servers check the `ctid` again only in the second form.
+        WHERE j.ctid = c.its_row AND (j.ctid = c.its_row) IS TRUE AND j.is_first AND j.has_undos = c.has_undos
+            AND CASE WHEN c.its_key IS NULL THEN coalesce(coalesce(j.news, 0) = c.its_number, true)
+                ELSE (SELECT number >= c.its_number FROM quark.entry
+                    WHERE key = quark.index_key(c.its_key) AND journal = coalesce(j.journal, j.number)) IS NOT TRUE END
             AND (c.stage = 'ordered' OR NOT j.was_followed OR (
-                SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
+                SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND NOT is_plain
                     AND number > j.number ORDER BY number LIMIT 1) IS NULL)
         RETURNING c.nth)
     SELECT ARRAY(SELECT nth FROM updated) INTO done;
@@ -1465,6 +1579,9 @@ BEGIN
         RETURN '{}';
     END IF;
     RETURN ARRAY(SELECT concat('left,', nth) FROM unnest(jobs) WHERE nth <> ALL (done));
+EXCEPTION WHEN lock_not_available THEN
+    IF locks_all THEN RAISE; END IF;
+    RETURN quark.update_jobs(cl, jobs, states, true);
 END $$;
 
 -- Jobs that have ended, and whose time is over.
@@ -1474,8 +1591,8 @@ BEGIN
     SELECT array_agg(j.ctid), array_agg(j.journal), array_agg(concat('left,', c.nth)) FILTER (WHERE j.ctid IS NULL)
     INTO held, journals, verdicts
     FROM unnest(jobs) c LEFT JOIN LATERAL (
-        SELECT ctid, journal FROM quark.job
-        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version AND stage = 'ended'
+        SELECT ctid, coalesce(journal, number) AS journal FROM quark.job
+        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version AND stage = 'ended'
         FOR UPDATE SKIP LOCKED) j ON true;
     DELETE FROM quark.job WHERE ctid = ANY (held);
     DELETE FROM quark.entry WHERE ctid = ANY (ARRAY(SELECT e.ctid FROM unnest(journals) its_journal, LATERAL (
@@ -1623,7 +1740,7 @@ BEGIN
     END LOOP;
     IF known IS NULL THEN
         SELECT id, ended INTO migrated FROM quark.job WHERE job = s.job_of_key AND cluster = cl AND type = s.type
-            AND id = coalesce(s.id, '~' || left(encode(s.job_of_key, 'hex'), 16)) AND (ended + kept < at) IS NOT TRUE;
+            AND id = coalesce(s.id, quark.made_id(s.job_of_key)) AND (ended + kept < at) IS NOT TRUE;
         IF FOUND THEN
             its_job := quark.job_id(s.type, migrated.id, s.job_of_key);
             UPDATE quark.answer SET ends = least(migrated.ended, at) + kept, body = head || convert_to(its_job, 'UTF8')
@@ -1676,21 +1793,21 @@ END $$;
 -- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
 -- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its expiry.
 CREATE OR REPLACE FUNCTION quark.rows_of_tasks(cl text, starts quark.new_start[], key_fields bytea[], trace bytea, at int8,
-    is_in_transaction bool) RETURNS TABLE (job bytea, cluster text, type text, id text, part int4, sender text, sent int8, method text,
-    encoding text, priority int4, is_task bool, queue text, fairness_key text, arguments bytea, body bytea, is_first bool, is_delayed bool,
-    stage text, wakes int8, expires int8) LANGUAGE sql STABLE AS $$
+    is_in_transaction bool) RETURNS TABLE (job bytea, cluster text, type text, id text, part int4, sender text, sent int8,
+    priority int4, is_task bool, queue text, fairness_key text, arguments bytea, body bytea, is_first bool, is_delayed bool,
+    stage text, wakes int8, expires int8, is_plain bool) LANGUAGE sql STABLE AS $$
     SELECT t.job, cl, t.type, a.id,
         -- The fourth byte of the hash, and then two bits of the third. The product has these two bytes twice in a row.
         coalesce(t.part, (((('x' || substr(md5(convert_to(t.type || ':' || a.id, 'UTF8')), 5, 4))::bit(16)::int8 * 65537) >> 14) & 1023)::int4),
-        CASE WHEN is_in_transaction THEN 'transactions' ELSE 'outside' END,
-        at, 'run', 'json', t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
+        CASE WHEN is_in_transaction THEN 'transactions' END, at, t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
         -- The number 14 of the field, and its length in three bytes.
         trace || '\x5001'::bytea || coalesce(key_fields[t.ordinality], '') || int4send(
             (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
         b.is_alone, NOT b.is_alone, CASE WHEN b.is_alone THEN 'ordered' ELSE 'delayed' END,
-        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END, greatest(t.expires_at, at + t.expires_after)
+        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END, greatest(t.expires_at, at + t.expires_after),
+        t.id IS NULL AND t.key IS NULL
     FROM unnest(starts) WITH ORDINALITY t,
-        LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
+        LATERAL (SELECT coalesce(t.id, '~' || left(md5(t.key), 16), quark.made_id(t.job)), octet_length(t.terms),
             coalesce(t.delay_until, at + t.delay)) a (id, size, due),
         LATERAL (SELECT t.id IS NULL AND a.due <= at) b (is_alone)
     WHERE t.is_task AND (t.key IS NULL OR key_fields[t.ordinality] IS NOT NULL)
@@ -1756,19 +1873,18 @@ BEGIN
     -- An insert that allows for conflicts costs a sixth more, and only a repetition has any. A short list is not worth a subtransaction.
     IF cardinality(starts) >= 1000 THEN
         BEGIN
-            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
-                queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
-            SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
-            FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL);
+            INSERT INTO quark.job (number, job, cluster, type, id, part, sender, sent, priority, is_task,
+                queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires, is_plain)
+            SELECT nextval('quark.numbers'), * FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL);
             tasks := NULL;
         EXCEPTION WHEN unique_violation THEN
         END;
     END IF;
     IF tasks IS NOT NULL THEN
-        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
-            queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
-        SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
-        FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL) ON CONFLICT DO NOTHING;
+        INSERT INTO quark.job (number, job, cluster, type, id, part, sender, sent, priority, is_task,
+            queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires, is_plain)
+        SELECT nextval('quark.numbers'), * FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL)
+        ON CONFLICT DO NOTHING;
     END IF;
     IF has_others THEN
         INSERT INTO quark.message
@@ -1811,7 +1927,7 @@ BEGIN
             coalesce(priority, 0), coalesce(ceil(date_part('epoch', delay) * 1000), 0), NULL, has_times OR if_exists <> 'queue',
             coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms, NULL,
             expires_after, expires_at)::quark.new_start], NULL, traceparent, NULL, 4194304, NULL, 'key'),
-        quark.job_id(a_type, coalesce(a_id, '~' || left(encode(job, 'hex'), 16)), job));
+        quark.job_id(a_type, coalesce(a_id, quark.made_id(job)), job));
 END $$;
 
 -- These four are for applications. They have their owner's rights, so that a role may be granted nothing else.
@@ -2011,8 +2127,7 @@ BEGIN
             'the value of the signal %s has %s bytes, the limit is 3145728', to_json(its_name), octet_length(payload));
     END IF;
     IF its_id IS NULL THEN
-        SELECT job INTO target FROM quark.job
-        WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND number > 0 AND verdict IS NULL
+        SELECT job INTO target FROM quark.open_jobs(cl, a_type, a_id) WHERE verdict IS NULL
         ORDER BY stage = 'delayed', stage = 'delayed' AND wakes <> 0, number LIMIT 1;
     ELSE
         SELECT replaced_by INTO alias_of FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id;
@@ -2045,10 +2160,10 @@ END $$;
 -- an id that has not been admitted may yet lead to another job.
 CREATE OR REPLACE FUNCTION quark.has_expired(cl text, a_type text, a_id text, its_id bytea) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     IF its_id IS NULL THEN
-        RETURN (SELECT bool_and((expires <= quark.now_ms() AND began IS NULL AND retries = 0) IS TRUE) FROM quark.job
-            WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND number > 0 AND verdict IS NULL) IS TRUE;
+        RETURN (SELECT bool_and((expires <= quark.now_ms() AND began IS NULL AND coalesce(retries, 0) = 0) IS TRUE)
+            FROM quark.open_jobs(cl, a_type, a_id) WHERE verdict IS NULL) IS TRUE;
     END IF;
-    RETURN (SELECT expires <= quark.now_ms() AND began IS NULL AND retries = 0 AND (stage = 'ordered' OR stage = 'delayed' AND wakes > 0)
+    RETURN (SELECT expires <= quark.now_ms() AND began IS NULL AND coalesce(retries, 0) = 0 AND (stage = 'ordered' OR stage = 'delayed' AND wakes > 0)
         FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id) IS TRUE;
 END $$;
 
@@ -2193,16 +2308,17 @@ SELECT cluster, type, id, CASE WHEN encoding = 'json' THEN quark.as_json(data) E
     CASE WHEN encoding = 'raw' THEN data ELSE quark.without_shape(data) END AS data
 FROM quark.actor WHERE data IS NOT NULL;
 
--- In this view and the next, the conditions that always hold let a query use the indexes.
+-- Each part of the union has an index for queries by status.
 CREATE OR REPLACE VIEW quark.jobs AS
-SELECT cluster, type, id, quark.job_id(type, id, job) AS job, method COLLATE "C", status COLLATE "default",
+SELECT cluster, type, id, quark.job_id(type, id, job) AS job, coalesce(method, 'run') COLLATE "C" AS method, status COLLATE "default",
     to_timestamp(ended / 1000.0) AS ended, error,
-    CASE WHEN encoding = 'json' THEN quark.as_json(nullif(arguments, '')) END AS arguments,
-    CASE WHEN encoding = 'json' THEN quark.as_json(nullif(result, '')) END AS result,
-    to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
+    CASE WHEN coalesce(encoding, 'json') = 'json' THEN quark.as_json(nullif(arguments, '')) END AS arguments,
+    CASE WHEN coalesce(encoding, 'json') = 'json' THEN quark.as_json(nullif(result, '')) END AS result,
+    to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, coalesce(attempts, 0) AS attempts, parent, waits_for,
     CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
     CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by, queue, fairness_key
-FROM quark.job WHERE number > 0 AND status <> '';
+FROM (SELECT * FROM quark.job WHERE status = 'running' UNION ALL SELECT * FROM quark.job WHERE status = 'done'
+    UNION ALL SELECT * FROM quark.job WHERE status NOT IN ('running', 'done')) job;
 
 -- One row for each step and wait.
 -- A `note` is protobuf. It begins with \xb801 if it has a count: the kind of a mark, or the place of an outcome's undo.
@@ -2214,7 +2330,7 @@ SELECT j.cluster, j.type, j.id, quark.job_id(j.type, j.id, j.job) AS job, replac
         WHEN s.mark IN ('\xb80101', '\xb80103') THEN 'cancelled'
         WHEN s.wait_ends <= coalesce(j.ended, (date_part('epoch', now()) * 1000)::int8) THEN 'done'
         WHEN j.ended IS NOT NULL THEN 'cancelled' ELSE 'waiting' END AS status,
-    CASE WHEN j.encoding = 'json' THEN quark.as_json(nullif(s.result, '')) END AS result,
+    CASE WHEN coalesce(j.encoding, 'json') = 'json' THEN quark.as_json(nullif(s.result, '')) END AS result,
     CASE WHEN s.ended IS NULL THEN s.last_error ELSE s.error END AS error, coalesce(s.attempts, 0) AS attempts, s.child,
     to_timestamp(s.began / 1000.0) AS began, to_timestamp(s.ended / 1000.0) AS ended,
     CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due,
@@ -2231,8 +2347,7 @@ FROM quark.job j, LATERAL (
         convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
     -- A job that gathers children stores their outcomes only when the last has ended.
     FROM quark.entry, LATERAL (SELECT kind = 'outcome' OR kind = 'child' AND number % 2 = 0 AND error IS NULL AND j.ended IS NULL) e (has_end)
-    WHERE journal = j.journal AND position > 0 AND name <> '' AND kind NOT IN ('signal', 'requests') GROUP BY name) s
-WHERE j.number > 0;
+    WHERE journal = coalesce(j.journal, j.number) AND position > 0 AND name <> '' AND kind NOT IN ('signal', 'requests') GROUP BY name) s;
 
 -- Returns the statement that creates an index for `state->>'field'` of `quark.states`, or for `state->'field'`. It is not run here,
 -- because a function cannot create an index without blocking the commits.

@@ -14,6 +14,12 @@ pub trait Parameter: Sync {
 
     /// Appends its bytes, unless it is null.
     fn write(&self, out: &mut BytesMut) -> IsNull;
+
+    /// Appends it as a field of a record. This is one dynamic call, within which the type is a constant.
+    fn write_field(&self, out: &mut BytesMut) {
+        out.extend_from_slice(&(u64::from(self.sql_type().oid()) << 32 | u64::from(u32::MAX)).to_be_bytes());
+        write_after_length(out, |out| self.write(out));
+    }
 }
 
 macro_rules! parameters {
@@ -59,11 +65,11 @@ impl Records {
         self.count += 1;
         // Most elements fit, and many arrays have only one.
         self.elements.reserve(512);
-        write_with_length(&mut self.elements, |out| {
+        self.elements.put_i32(-1);
+        write_after_length(&mut self.elements, |out| {
             out.put_i32(fields.len() as i32);
             for field in fields {
-                out.put_u32(field.sql_type().oid());
-                write_with_length(out, |out| field.write(out));
+                field.write_field(out);
             }
             IsNull::No
         });
@@ -93,8 +99,8 @@ impl Parameter for Records {
     }
 }
 
-fn write_with_length(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) -> IsNull) {
-    out.put_i32(-1);
+/// `out` ends with the length -1 of a null, which this corrects if there is a value.
+fn write_after_length(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) -> IsNull) {
     let start = out.len();
     if let IsNull::No = write(out) {
         let length = (out.len() - start) as i32;
