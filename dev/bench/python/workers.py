@@ -20,7 +20,7 @@ from meter import Figures, Load, check
 #: Roughly the tasks a second of a worker. It only sets the length of the backlog.
 PACE = 1500
 START = "SELECT count(quark.start_task($1 || mod(n, $2), jsonb_build_array($3::float8))) FROM generate_series(1, $4) n"
-OPEN = "SELECT EXISTS (SELECT FROM quark.jobs WHERE status IN ('queued', 'running', 'waiting'))"
+OPEN = "SELECT EXISTS (SELECT FROM quark.job WHERE status = 'running' OR status IN ('queued', 'waiting'))"
 DONE = "SELECT count(*), extract(epoch FROM max(ended) - min(began))::float8 FROM quark.jobs WHERE status = 'done'"
 COUNT_STATEMENTS = """CREATE EXTENSION pg_stat_statements;
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET pg_stat_statements.track = top', current_database()); END $$"""

@@ -101,7 +101,7 @@ ALTER TABLE quark.job DROP CONSTRAINT IF EXISTS job_pkey, DROP COLUMN IF EXISTS 
 FOR one IN SELECT split_part(definition, ' ', 1) AS name, substring(definition FROM ' .*') AS type FROM unnest(ARRAY[
     'was_followed bool', 'is_delayed bool', 'has_undos bool', 'is_problem bool', 'retries int8', 'verdict int8', 'news int8', 'news_read int8',
     'retry_at int8', 'began int8', 'attempts int8', 'version int8', 'wakes int8', 'ended int8', 'was_claimed bool', 'is_first bool',
-    'stage "char"', 'status text COLLATE "C"', 'holder text', 'waits_for text', 'replaced_by text', 'error text', 'watched bytea', 'note bytea',
+    'stage "char"', 'status text', 'holder text', 'waits_for text', 'replaced_by text', 'error text', 'watched bytea', 'note bytea',
     'result bytea']) definition
 LOOP
     IF found_format >= 10 THEN

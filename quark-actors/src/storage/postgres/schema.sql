@@ -89,7 +89,7 @@ CREATE TABLE quark.job (
     is_plain bool NOT NULL DEFAULT false, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL,
     has_undos bool NOT NULL DEFAULT false, is_problem bool NOT NULL DEFAULT false,
     retries int8, verdict int8, news int8, news_read int8, retry_at int8, began int8, attempts int8, version int8, wakes int8, ended int8,
-    was_claimed bool NOT NULL DEFAULT false, is_first bool NOT NULL, stage "char" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
+    was_claimed bool NOT NULL DEFAULT false, is_first bool NOT NULL, stage "char" NOT NULL, status text NOT NULL DEFAULT 'queued',
     holder text, waits_for text, replaced_by text, error text, watched bytea, note bytea, result bytea,
     due int8 GENERATED ALWAYS AS (CASE
         WHEN stage = 'ended' THEN wakes
@@ -135,7 +135,7 @@ CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (ded
 CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
 
 -- Lists and counts. Each job is in one of the first three. Slots limit the jobs that run, so those are sorted when they are read.
-CREATE INDEX job_running ON quark.job (cluster, part) WITH (deduplicate_items = off) WHERE status = 'running';
+CREATE INDEX job_running ON quark.job (part, cluster) WITH (deduplicate_items = off) WHERE status = 'running';
 CREATE INDEX job_done ON quark.job (cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off, fillfactor = 100)
     WHERE status = 'done';
 CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off, fillfactor = 100)
@@ -488,33 +488,38 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.jobs_of_actors(cl text, a_type text, a_id text, its_stage text, after int8, end_id text, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-AS $$ BEGIN
-    RETURN QUERY WITH RECURSIVE actors (type, id, stage, number) AS (
-        SELECT a_type COLLATE "C", a_id COLLATE "C", its_stage::"char", after
-        UNION ALL SELECT next.type, next.id, '', 0 FROM actors a, LATERAL (
-            SELECT type, id FROM quark.job WHERE cluster = cl AND (type, id) > (a.type, a.id) ORDER BY type, id LIMIT 1) next
-        WHERE end_id IS NULL OR next.type = a_type AND next.id < end_id)
-    SELECT j.* FROM actors a, quark.jobs_after(cl, a.type, a.id, a.stage, a.number, 'ordered', most) j LIMIT most;
+AS $$
+DECLARE top text COLLATE "C" := coalesce(end_id, repeat(chr(1114111), 257)); low "char" := its_stage; last_id text COLLATE "C"; n int8;
+BEGIN
+    WHILE a_type IS NOT NULL LOOP
+        -- Plain jobs are searched only among the actors that the page can reach.
+        SELECT id INTO last_id FROM quark.job WHERE cluster = cl AND type = a_type AND (id, stage, number) > (a_id, low, after) AND id < top
+            AND NOT is_plain ORDER BY id, stage, number OFFSET most LIMIT 1;
+        RETURN QUERY (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND (id, stage, number) > (a_id, low, after) AND id < top
+            AND NOT is_plain ORDER BY id, stage, number LIMIT most)
+        UNION ALL (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id >= '~0' AND id >= a_id AND id < '~g' AND id < top
+            AND id <= coalesce(last_id, top) AND is_plain AND (id <> a_id OR (stage, number) > (low, after)) ORDER BY id LIMIT most)
+        ORDER BY id, stage, number LIMIT most;
+        GET DIAGNOSTICS n = ROW_COUNT;
+        most := most - n; a_id := ''; low := '';
+        EXIT WHEN most = 0 OR end_id IS NOT NULL;
+        a_type := (SELECT type FROM quark.job WHERE cluster = cl AND type > a_type ORDER BY type, id LIMIT 1);
+    END LOOP;
 END $$;
-
--- The rows of `job_running` in a range of partitions. The order picks that index.
-CREATE OR REPLACE FUNCTION quark.running(cl text, low int4, high int4) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
-    SELECT * FROM quark.job WHERE status = 'running' AND cluster = cl AND part BETWEEN low AND high ORDER BY part
-$$;
 
 -- Returns the jobs of these partitions that are due by `until`, in the partition `a_part` only those after the one that is named.
 CREATE OR REPLACE FUNCTION quark.due_jobs(cl text, parts int4[], until int8, a_part int4, its_due int8, its_number int8, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
-    RETURN QUERY SELECT j.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
-        (SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until AND status <> 'running'
+    RETURN QUERY (SELECT j.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until AND status <> 'running'
             AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL)
-            AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number) ORDER BY due, number LIMIT most)
-        UNION ALL (SELECT * FROM quark.running(cl, p.part, p.part)
-            WHERE due <= until AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number))
-        ORDER BY due, number LIMIT most) j
-    ORDER BY p.n LIMIT most;
+            AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number)
+        ORDER BY due, number LIMIT most) j ORDER BY p.n LIMIT most)
+    UNION ALL (SELECT * FROM quark.job WHERE status = 'running' AND cluster = cl AND part = ANY (parts) AND due <= until
+        AND (part, due, number) > (a_part, its_due, its_number) ORDER BY part, due, number LIMIT most)
+    ORDER BY part, due, number LIMIT most;
 END $$;
 
 -- Returns the tasks of these partitions that expire by `until`, the earliest first.
@@ -686,9 +691,9 @@ CREATE OR REPLACE FUNCTION quark.touched_buffers() RETURNS int8 LANGUAGE sql AS 
 $$;
 
 -- Returns a number up to `front`, below which no task of a lane is due at once. Its bitmap scan visits each page of the table only once.
--- It gives up and returns 0 if the guess is far off.
+-- It gives up and returns 0 if the guess is far off. No order picks its index, so each call is planned.
 CREATE OR REPLACE FUNCTION quark.oldest_task(cl text, a_type text, its_queue text, front int8) RETURNS int8 LANGUAGE plpgsql STABLE
-SET enable_bitmapscan = on SET enable_indexscan = off SET max_parallel_workers_per_gather = 0 AS $$
+SET plan_cache_mode = force_custom_plan SET enable_bitmapscan = on SET enable_indexscan = off SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE most CONSTANT int4 := 2000; numbers int8[];
 BEGIN
     IF its_queue IS NULL THEN
@@ -823,7 +828,8 @@ RETURNS SETOF quark.job LANGUAGE plpgsql STABLE SET plan_cache_mode = force_cust
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET jit = off
 AS $$ BEGIN
     IF class = 'running' THEN
-        RETURN QUERY SELECT * FROM quark.running(cl, 0, 1023) WHERE only_type IN ('', type) AND (coalesce(ended, sent), number) < (since, its_number)
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE status = 'running' AND cluster = cl AND only_type IN ('', type) AND (coalesce(ended, sent), number) < (since, its_number)
         ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
         RETURN;
     END IF;
@@ -1392,7 +1398,7 @@ DECLARE front record;
 BEGIN
     IF quark.half_of_job(a_id) IS NOT NULL THEN
         UPDATE quark.job SET is_plain = false WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered'
-            AND job = (SELECT job FROM quark.plain_job(cl, a_type, a_id) WHERE stage = 'ordered');
+            AND job = (SELECT job FROM quark.plain_job(cl, a_type, a_id) WHERE stage = 'ordered' LIMIT 1);
     END IF;
     SELECT job, is_first AND was_followed AS is_marked INTO front FROM quark.job
     WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND NOT is_plain ORDER BY number LIMIT 1 FOR NO KEY UPDATE;
@@ -1411,7 +1417,7 @@ BEGIN
             AND (SELECT number FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id) IS NULL
             AND (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND NOT is_plain
                 ORDER BY number LIMIT 1) IS NULL
-            AND (SELECT number FROM quark.plain_job(cl, c.type, c.id) WHERE stage = 'ordered') IS NULL AS is_new
+            AND (SELECT number FROM quark.plain_job(cl, c.type, c.id) WHERE stage = 'ordered' LIMIT 1) IS NULL AS is_new
         FROM unnest(changes) c
     ), added AS (
         INSERT INTO quark.job (number, job, cluster, type, id, is_plain, is_first, part, sender, sent, method, encoding, parent, priority,
@@ -1833,6 +1839,8 @@ BEGIN
             || quark.bytes_field(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
     END IF;
     FOREACH s IN ARRAY starts LOOP
+        -- A client that calls this directly may write the tables anyway, and has checked its starts as for any other store.
+        CONTINUE WHEN direct_at IS NOT NULL AND tasks IS NOT NULL AND s.is_task AND s.key IS NULL;
         IF (s.is_task AND s.type = ANY (tasks)) IS NOT TRUE THEN
             ignored := quark.check_receiver(s, caller);
             IF s.is_task THEN tasks := tasks || s.type; ELSE has_others := true; END IF;
@@ -2308,17 +2316,15 @@ SELECT cluster, type, id, CASE WHEN encoding = 'json' THEN quark.as_json(data) E
     CASE WHEN encoding = 'raw' THEN data ELSE quark.without_shape(data) END AS data
 FROM quark.actor WHERE data IS NOT NULL;
 
--- Each part of the union has an index for queries by status.
 CREATE OR REPLACE VIEW quark.jobs AS
-SELECT cluster, type, id, quark.job_id(type, id, job) AS job, coalesce(method, 'run') COLLATE "C" AS method, status COLLATE "default",
+SELECT cluster, type, id, quark.job_id(type, id, job) AS job, coalesce(method, 'run') COLLATE "C" AS method, status,
     to_timestamp(ended / 1000.0) AS ended, error,
     CASE WHEN coalesce(encoding, 'json') = 'json' THEN quark.as_json(nullif(arguments, '')) END AS arguments,
     CASE WHEN coalesce(encoding, 'json') = 'json' THEN quark.as_json(nullif(result, '')) END AS result,
     to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, coalesce(attempts, 0) AS attempts, parent, waits_for,
     CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
     CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by, queue, fairness_key
-FROM (SELECT * FROM quark.job WHERE status = 'running' UNION ALL SELECT * FROM quark.job WHERE status = 'done'
-    UNION ALL SELECT * FROM quark.job WHERE status NOT IN ('running', 'done')) job;
+FROM quark.job;
 
 -- One row for each step and wait.
 -- A `note` is protobuf. It begins with \xb801 if it has a count: the kind of a mark, or the place of an outcome's undo.
