@@ -69,12 +69,13 @@ CREATE TABLE quark.message (
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
 CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue < 0;
 
--- An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or 'ended'. The column keeps
--- the first letter, and so does each literal that it is compared with. `version` is the claim of the silo `holder`. `news` counts what
--- others have told the job, and `verdict` is its value when the job was told to end. Without news that it has not read, the job is `due`
--- when it `wakes`; one that has ended is forgotten then.
--- No job waits behind one that `is_first`, unless that `was_followed`. A job `is_plain` if its actor's id is made of its own, until it
--- shares the order with another job. The section "Code" has the indexes.
+-- An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or 'ended'. That column has only
+-- the first letter. The server also cuts a literal that it is compared with, but a variable needs a cast.
+--
+-- `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when the job was
+-- told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then. No job waits
+-- behind one that `is_first`, unless that `was_followed`. A job `is_plain` if its actor has the `made_id` of the job, until it shares
+-- the order with another job. The section "Code" has the indexes.
 --
 -- What is empty is null, and so may be the counts and the version while they are 0. A null `journal` is the `number`. Null also stands for
 -- the `method` 'run', the `encoding` 'json' and the `sender` 'outside'.
@@ -489,7 +490,10 @@ CREATE OR REPLACE FUNCTION quark.jobs_of_actors(cl text, a_type text, a_id text,
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
-DECLARE top text COLLATE "C" := coalesce(end_id, repeat(chr(1114111), 257)); low "char" := its_stage; last_id text COLLATE "C"; n int8;
+DECLARE
+    -- No id has so many of the highest character.
+    top text COLLATE "C" := coalesce(end_id, repeat(convert_from('\xf48fbfbf', 'UTF8'), 257));
+    low "char" := its_stage; last_id text COLLATE "C"; n int8;
 BEGIN
     WHILE a_type IS NOT NULL LOOP
         -- Plain jobs are searched only among the actors that the page can reach.
