@@ -55,7 +55,8 @@ async fn a_plain_task_writes_three_rows_and_eight_index_entries_and_its_argument
         server.sql(&sum).unwrap().parse().unwrap()
     };
     let (records, bytes) = (per_task("wal_records"), per_task("wal_bytes"));
-    assert!((11.0..12.0).contains(&records) && bytes < 1_700.0, "{records} records, {bytes} bytes");
+    // A single start also writes a record that confirms its row, because it allows for a conflict.
+    assert!((12.0..13.0).contains(&records) && bytes < 1_600.0, "{records} records, {bytes} bytes");
 }
 
 #[tokio::test]
