@@ -69,57 +69,40 @@ CREATE TABLE quark.message (
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
 CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue < 0;
 
--- What is empty is null. An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or
--- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
--- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
--- A task that nobody runs is found by the workers, in `job_ready`. No job waits behind one that `is_first`, unless that `was_followed`.
--- A task whose start names a `queue` or a `fairness_key` is *routed*, and is found in `job_routed` instead. A worker of all
--- queues finds those that name one in `job_queued`. `job_timed` has those that are due at a time by their keys.
--- A task whose code must begin by the time `expires` is also in `job_expiry`.
+-- An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or 'ended'. That column has only
+-- the first letter. The server also cuts a literal that it is compared with, but a variable needs a cast.
 --
--- Each claim and each end adds to all indexes. That costs least if their columns come first, if they begin with one that differs from row
--- to row, and if they do not look for duplicates.
+-- `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when the job was
+-- told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then. No job waits
+-- behind one that `is_first`, unless that `was_followed`. A job `is_plain` if its actor has the `made_id` of the job, until it shares
+-- the order with another job. The section "Code" has the indexes.
+--
+-- What is empty is null, and so may be the counts and the version while they are 0. A null `journal` is the `number`. Null also stands for
+-- the `method` 'run', the `encoding` 'json' and the `sender` 'outside'.
+--
+-- Each claim and each end writes a new version of the row. If that fits on the page of the old one, the log only gets the part from the
+-- first byte that differs to the last. So pages are left more than half empty, and the columns are sorted by how often they change.
 CREATE TABLE quark.job (
-    number int8 NOT NULL, sent int8 NOT NULL, part int4 NOT NULL, priority int4 NOT NULL,
-    is_task bool NOT NULL, is_problem bool NOT NULL DEFAULT false,
+    number int8 NOT NULL, sent int8 NOT NULL, part int2 NOT NULL, priority int4 NOT NULL, is_task bool NOT NULL,
     job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
-    stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
+    journal int8, method text, encoding text, sender text, parent text,
+    body bytea NOT NULL, arguments bytea NOT NULL, queue text COLLATE "C", fairness_key text COLLATE "C", expires int8,
+    is_plain bool NOT NULL DEFAULT false, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL,
+    has_undos bool NOT NULL DEFAULT false, is_problem bool NOT NULL DEFAULT false,
+    retries int8, verdict int8, news int8, news_read int8, retry_at int8, began int8, attempts int8, version int8, wakes int8, ended int8,
+    was_claimed bool NOT NULL DEFAULT false, is_first bool NOT NULL, stage "char" NOT NULL, status text NOT NULL DEFAULT 'queued',
+    holder text, waits_for text, replaced_by text, error text, watched bytea, note bytea, result bytea,
     due int8 GENERATED ALWAYS AS (CASE
         WHEN stage = 'ended' THEN wakes
         WHEN verdict IS NOT NULL AND NOT was_claimed THEN 0
         WHEN stage = 'delayed' THEN wakes
         WHEN NOT is_first THEN NULL
-        WHEN verdict > news_read THEN 0
-        WHEN news > news_read THEN coalesce(retry_at, 0)
+        WHEN verdict > coalesce(news_read, 0) THEN 0
+        WHEN news > coalesce(news_read, 0) THEN coalesce(retry_at, 0)
         ELSE wakes END) STORED,
-    ended int8, verdict int8, journal int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
-    news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, wakes int8, retry_at int8, began int8,
-    attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
-    is_first bool NOT NULL, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false,
-    has_undos bool NOT NULL DEFAULT false,
-    method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
-    error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
-    queue text COLLATE "C", fairness_key text COLLATE "C", expires int8,
-    PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
-) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
--- `number > 0`, `status <> ''` and `due >= 0` exclude nothing. Only the statements that an index is for have them, so no other can take it.
-CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
-CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
-CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
-CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
-CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
-CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
-    WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
-CREATE INDEX job_expiry ON quark.job (cluster, expires)
-    WHERE expires IS NOT NULL AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended';
-CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fairness_key, ''), number) WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
-CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
-    WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+    PRIMARY KEY (cluster, type, id, job) WITH (fillfactor = 75)
+) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on,
+    fillfactor = 40);
 
 -- `key` is the `index_key` of `kind` and `name`.
 CREATE TABLE quark.entry (
@@ -140,6 +123,44 @@ CREATE TABLE quark.discarded (items int8 NOT NULL, low bytea NOT NULL, high byte
 CREATE SEQUENCE quark.numbers;
 
 ---------------------------------------------------------------- Code
+
+---------------------------------------------------------------- The indexes of jobs
+
+-- Each version of a row adds an entry to each index whose condition it meets, and those are most of the cost of a task. So beside the
+-- primary key, a plain task has two entries while it is queued, one while it runs, and two when it is done. Indexes cost less if they do
+-- not look for duplicates.
+
+-- The jobs of an actor. `plain_job` finds the one that is missing here.
+CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE NOT is_plain;
+-- `due >= 0` excludes nothing. Only the statement that the index is for has it, so no other can take it.
+CREATE INDEX job_delay ON quark.job (cluster, type, id, due, number) WITH (deduplicate_items = off) WHERE stage = 'delayed' AND due >= 0;
+
+-- Lists and counts. Each job is in one of the first three. Slots limit the jobs that run, so those are sorted when they are read.
+CREATE INDEX job_running ON quark.job (part, cluster) WITH (deduplicate_items = off) WHERE status = 'running';
+CREATE INDEX job_done ON quark.job (cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off, fillfactor = 100)
+    WHERE status = 'done';
+CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off, fillfactor = 100)
+    WHERE status NOT IN ('running', 'done');
+CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
+
+-- The scanners of silos read these two, and `job_running`. `job_expiry` has the tasks whose code must begin by the time `expires`.
+CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND status <> 'running' AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
+CREATE INDEX job_expiry ON quark.job (cluster, expires)
+    WHERE expires IS NOT NULL AND began IS NULL AND coalesce(retries, 0) = 0 AND verdict IS NULL AND stage <> 'ended';
+
+-- Workers find a task that nobody runs in `job_ready`. A task whose start names a `queue` or a `fairness_key` is *routed*, and is in
+-- `job_routed` instead. A worker of all queues finds those that name one in `job_queued`. `job_timed` has those that are due at a time,
+-- by their keys.
+CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off, fillfactor = 100)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
+CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
+    WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fairness_key, ''), number) WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
+CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
+    WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 
 ---------------------------------------------------------------- The arguments of a commit
 
@@ -227,6 +248,16 @@ $$;
 
 CREATE OR REPLACE FUNCTION quark.now_ms() RETURNS int8 LANGUAGE sql AS $$
     SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::int8
+$$;
+
+-- Returns the id of a task that was started without one. It is made of the first half of the job's id.
+CREATE OR REPLACE FUNCTION quark.made_id(job bytea) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT '~' || encode(substr(job, 1, 8), 'hex')
+$$;
+
+-- Reverses that. Returns null for any other id.
+CREATE OR REPLACE FUNCTION quark.half_of_job(id text) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN octet_length(id) = 17 AND id ~ '^~[0-9a-f]{16}$' THEN decode(substr(id, 2), 'hex') END
 $$;
 
 -- Returns a value without its shape, which stands between the bytes C1 "quark" and the next C1.
@@ -389,6 +420,15 @@ AS $$ BEGIN
     ORDER BY p.n LIMIT most;
 END $$;
 
+-- Returns a job as one value, which `fields.rs` reads. The planner puts this in the place of each call.
+CREATE OR REPLACE FUNCTION quark.packed(j quark.job, with_values bool) RETURNS bytea LANGUAGE sql STABLE AS $$
+    SELECT record_send((j.job, j.type, j.id, coalesce(j.sender, 'outside'), j.sent, coalesce(j.method, 'run'),
+        coalesce(j.encoding, 'json'), j.parent, j.priority, j.is_task, j.queue, j.fairness_key,
+        j.version, j.status, j.holder, j.was_claimed, j.is_delayed, j.has_undos, j.is_problem, j.news_read, j.wakes, j.retry_at, j.watched,
+        j.began, j.ended, j.attempts, j.retries, j.waits_for, j.error, j.replaced_by, j.note, j.number, j.is_first, j.news, j.verdict,
+        CASE WHEN with_values THEN j.body END, CASE WHEN with_values THEN j.arguments END, CASE WHEN with_values THEN j.result END))
+$$;
+
 -- Returns a job of an actor; without `its_id`, the first of its order.
 CREATE OR REPLACE FUNCTION quark.read_job(cl text, a_type text, a_id text, its_id bytea) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
@@ -400,13 +440,41 @@ AS $$ BEGIN
     END IF;
 END $$;
 
+-- Returns the job of an actor that `job_order` lacks, if any. The planner puts this in the place of each call.
+CREATE OR REPLACE FUNCTION quark.plain_job(cl text, a_type text, a_id text) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND is_plain
+        AND job BETWEEN quark.half_of_job(a_id) AND quark.half_of_job(a_id) || '\xffffffffffffffff'::bytea
+$$;
+
+-- The same for the jobs of an actor that have not ended.
+CREATE OR REPLACE FUNCTION quark.open_jobs(cl text, a_type text, a_id text) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND NOT is_plain
+        ORDER BY stage, number)
+    UNION ALL SELECT * FROM quark.plain_job(cl, a_type, a_id) WHERE stage <> 'ended'
+$$;
+
 CREATE OR REPLACE FUNCTION quark.jobs_of_actor(cl text, a_type text, a_id text, its_stage text, after int8, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
-    RETURN QUERY SELECT * FROM quark.job
-    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage AND number > 0 AND number > after ORDER BY number LIMIT most;
+    -- Most actors cannot have a plain job, and are spared the search for it.
+    IF quark.half_of_job(a_id) IS NULL THEN
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage::"char" AND NOT is_plain AND number > after
+        ORDER BY number LIMIT most;
+    ELSE
+        RETURN QUERY SELECT * FROM quark.jobs_after(cl, a_type, a_id, its_stage::"char", after, its_stage::"char", most);
+    END IF;
 END $$;
+
+-- Returns the jobs of an actor by their stages and numbers, from after the given ones up to the stage `high`.
+CREATE OR REPLACE FUNCTION quark.jobs_after(cl text, a_type text, a_id text, low "char", after int8, high "char", most int8)
+RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND (stage, number) > (low, after) AND stage <= high
+        AND NOT is_plain ORDER BY stage, number LIMIT most)
+    UNION ALL (SELECT * FROM quark.plain_job(cl, a_type, a_id) WHERE (stage, number) > (low, after) AND stage <= high)
+    ORDER BY stage, number LIMIT most
+$$;
 
 -- Returns the delayed jobs of an actor that are due after the one that is named.
 CREATE OR REPLACE FUNCTION quark.delays_of_actor(cl text, a_type text, a_id text, its_due int8, its_number int8, most int8)
@@ -421,16 +489,26 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.jobs_of_actors(cl text, a_type text, a_id text, its_stage text, after int8, end_id text, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-AS $$ BEGIN
-    IF end_id IS NULL THEN
-        RETURN QUERY SELECT * FROM quark.job
-        WHERE cluster = cl AND (type, id, stage, number) > (a_type, a_id, its_stage, after) AND number > 0
-        ORDER BY type, id, stage, number LIMIT most;
-    ELSE
-        RETURN QUERY SELECT * FROM quark.job
-        WHERE cluster = cl AND type = a_type AND (id, stage, number) > (a_id, its_stage, after) AND id < end_id AND number > 0
+AS $$
+DECLARE
+    -- No id has so many of the highest character.
+    top text COLLATE "C" := coalesce(end_id, repeat(convert_from('\xf48fbfbf', 'UTF8'), 257));
+    low "char" := its_stage; last_id text COLLATE "C"; n int8;
+BEGIN
+    WHILE a_type IS NOT NULL LOOP
+        -- Plain jobs are searched only among the actors that the page can reach.
+        SELECT id INTO last_id FROM quark.job WHERE cluster = cl AND type = a_type AND (id, stage, number) > (a_id, low, after) AND id < top
+            AND NOT is_plain ORDER BY id, stage, number OFFSET most LIMIT 1;
+        RETURN QUERY (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND (id, stage, number) > (a_id, low, after) AND id < top
+            AND NOT is_plain ORDER BY id, stage, number LIMIT most)
+        UNION ALL (SELECT * FROM quark.job WHERE cluster = cl AND type = a_type AND id >= '~0' AND id >= a_id AND id < '~g' AND id < top
+            AND id <= coalesce(last_id, top) AND is_plain AND (id <> a_id OR (stage, number) > (low, after)) ORDER BY id LIMIT most)
         ORDER BY id, stage, number LIMIT most;
-    END IF;
+        GET DIAGNOSTICS n = ROW_COUNT;
+        most := most - n; a_id := ''; low := '';
+        EXIT WHEN most = 0 OR end_id IS NOT NULL;
+        a_type := (SELECT type FROM quark.job WHERE cluster = cl AND type > a_type ORDER BY type, id LIMIT 1);
+    END LOOP;
 END $$;
 
 -- Returns the jobs of these partitions that are due by `until`, in the partition `a_part` only those after the one that is named.
@@ -438,11 +516,14 @@ CREATE OR REPLACE FUNCTION quark.due_jobs(cl text, parts int4[], until int8, a_p
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
-    RETURN QUERY SELECT j.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
-        SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL)
+    RETURN QUERY (SELECT j.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until AND status <> 'running'
+            AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL)
             AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number)
-        ORDER BY due, number LIMIT most) j
-    ORDER BY p.n LIMIT most;
+        ORDER BY due, number LIMIT most) j ORDER BY p.n LIMIT most)
+    UNION ALL (SELECT * FROM quark.job WHERE status = 'running' AND cluster = cl AND part = ANY (parts) AND due <= until
+        AND (part, due, number) > (a_part, its_due, its_number) ORDER BY part, due, number LIMIT most)
+    ORDER BY part, due, number LIMIT most;
 END $$;
 
 -- Returns the tasks of these partitions that expire by `until`, the earliest first.
@@ -451,7 +532,7 @@ RETURNS TABLE (job bytea, type text, id text, expires int8) LANGUAGE plpgsql STA
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN QUERY SELECT j.job, j.type, j.id, j.expires FROM quark.job j
-    WHERE cluster = cl AND j.expires <= until AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended' AND part = ANY (parts)
+    WHERE cluster = cl AND j.expires <= until AND began IS NULL AND coalesce(retries, 0) = 0 AND verdict IS NULL AND stage <> 'ended' AND part = ANY (parts)
     ORDER BY j.expires LIMIT most;
 END $$;
 
@@ -510,8 +591,9 @@ BEGIN
     END LOOP;
     IF next_due < 9223372036854775807 THEN
         RETURN QUERY SELECT * FROM quark.job
-        WHERE cluster = cl AND type = next_one.type AND priority = next_one.priority AND due = next_due AND number = next_one.number
-            AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
+        WHERE cluster = cl AND type = next_one.type AND priority = next_one.priority AND due = next_due AND number >= next_one.number
+            AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
+        ORDER BY number LIMIT 1;
     END IF;
 END $$;
 
@@ -584,10 +666,38 @@ BEGIN
     END LOOP;
 END $$;
 
+-- The read of workers. It returns the `routed_tasks` as `packed` values, and small ones with their arguments. The first value begins with a
+-- record, and has only that if there is no task: the index entries that the read has passed, the buffers that it has touched, the last
+-- of `quark.numbers` and, if the worker `is_idle`, whether the intake is empty.
+CREATE OR REPLACE FUNCTION quark.read_tasks(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
+    queues text[], rounds text[], last_keys text[], closed int8[], front int8, is_idle bool) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET jit = off
+AS $$
+DECLARE
+    passed int8 := quark.passed_entries(); buffers int8 := quark.touched_buffers();
+    last_number int8 := pg_sequence_last_value('quark.numbers'); tasks bytea[];
+BEGIN
+    tasks := ARRAY(SELECT quark.packed(j, j.result IS NULL AND octet_length(j.arguments) + octet_length(j.body) <= 2048)
+        FROM quark.routed_tasks(cl, names, mosts, lowests, until, taken, owned, queues, rounds, last_keys, closed, front) j);
+    tasks[1] := record_send((quark.passed_entries() - passed, quark.touched_buffers() - buffers, last_number,
+        is_idle AND NOT quark.has_intake(cl) AND NOT quark.has_intake(cl || ' signals'))) || coalesce(tasks[1], '');
+    RETURN QUERY SELECT unnest(tasks);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.passed_entries() RETURNS int8 LANGUAGE sql AS $$
+    SELECT pg_stat_get_xact_tuples_returned('quark.job_ready'::regclass) + pg_stat_get_xact_tuples_returned('quark.job_routed'::regclass)
+        + pg_stat_get_xact_tuples_returned('quark.job_queued'::regclass) + pg_stat_get_xact_tuples_returned('quark.job_timed'::regclass)
+$$;
+
+CREATE OR REPLACE FUNCTION quark.touched_buffers() RETURNS int8 LANGUAGE sql AS $$
+    SELECT pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched('quark.job_routed'::regclass)
+        + pg_stat_get_xact_blocks_fetched('quark.job_queued'::regclass)
+$$;
+
 -- Returns a number up to `front`, below which no task of a lane is due at once. Its bitmap scan visits each page of the table only once.
--- It gives up and returns 0 if the guess is far off.
+-- It gives up and returns 0 if the guess is far off. No order picks its index, so each call is planned.
 CREATE OR REPLACE FUNCTION quark.oldest_task(cl text, a_type text, its_queue text, front int8) RETURNS int8 LANGUAGE plpgsql STABLE
-SET enable_bitmapscan = on SET enable_indexscan = off SET max_parallel_workers_per_gather = 0 AS $$
+SET plan_cache_mode = force_custom_plan SET enable_bitmapscan = on SET enable_indexscan = off SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE most CONSTANT int4 := 2000; numbers int8[];
 BEGIN
     IF its_queue IS NULL THEN
@@ -711,40 +821,39 @@ CREATE OR REPLACE FUNCTION quark.has_new_tasks(cl text, names text[], since int8
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN EXISTS (SELECT FROM unnest(names) name, LATERAL (
-        SELECT FROM quark.job WHERE status <> '' AND status = 'queued' AND cluster = cl AND type = name AND coalesce(ended, sent) > since
+        SELECT FROM quark.job WHERE status = 'queued' AND cluster = cl AND type = name AND coalesce(ended, sent) > since
         ORDER BY coalesce(ended, sent) DESC LIMIT 1) new_one);
 END $$;
 
--- Returns the newest jobs of each type, or of one, before the one that is named. `class` is a status, or 'problem'.
+-- Returns the newest jobs of each type, or of one, before the one that is named. `class` is a status, or 'problem'. The index depends on
+-- it, so each call is planned.
 CREATE OR REPLACE FUNCTION quark.newest_jobs(cl text, class text, only_type text, since int8, its_number int8, most int8)
-RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-AS $$
-DECLARE a_type text := '';
-BEGIN
-    LOOP
-        a_type := CASE WHEN only_type <> '' THEN nullif(only_type, a_type)
-            WHEN class = 'problem' THEN (SELECT type FROM quark.job WHERE is_problem AND cluster = cl AND type > a_type ORDER BY type LIMIT 1)
-            ELSE (SELECT type FROM quark.job WHERE status <> '' AND status = class AND cluster = cl AND type > a_type ORDER BY type LIMIT 1)
-            END;
-        EXIT WHEN a_type IS NULL;
-        IF class = 'problem' THEN
-            RETURN QUERY SELECT * FROM quark.job
-            WHERE is_problem AND cluster = cl AND type = a_type AND (coalesce(ended, sent), number) < (since, its_number)
-            ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
-        ELSE
-            RETURN QUERY SELECT * FROM quark.job
-            WHERE status <> '' AND status = class AND cluster = cl AND type = a_type AND (coalesce(ended, sent), number) < (since, its_number)
-            ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
-        END IF;
-    END LOOP;
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET jit = off
+AS $$ BEGIN
+    IF class = 'running' THEN
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE status = 'running' AND cluster = cl AND only_type IN ('', type) AND (coalesce(ended, sent), number) < (since, its_number)
+        ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
+        RETURN;
+    END IF;
+    RETURN QUERY WITH RECURSIVE listed AS NOT MATERIALIZED (
+        SELECT * FROM quark.job WHERE cluster = cl AND CASE class WHEN 'problem' THEN is_problem ELSE status = class END
+    ), types (name) AS (
+        SELECT only_type COLLATE "C"
+        UNION ALL SELECT (SELECT type FROM listed WHERE type > name ORDER BY type, coalesce(ended, sent) LIMIT 1)
+        FROM types WHERE name IS NOT NULL AND only_type = '')
+    SELECT j.* FROM types, LATERAL (SELECT * FROM listed WHERE type = name AND (coalesce(ended, sent), number) < (since, its_number)
+        ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most) j;
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.read_entries(cl text, a_type text, a_id text, its_id bytea, after int8, most int8, room int8)
 RETURNS SETOF quark.entry LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
-DECLARE its_journal int8 := (SELECT journal FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id); e quark.entry;
+DECLARE
+    its_journal int8 := (SELECT coalesce(journal, number) FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id);
+    e quark.entry;
 BEGIN
     FOR e IN SELECT * FROM quark.entry WHERE journal = its_journal AND position > 0 AND position > after ORDER BY position LIMIT most LOOP
         RETURN NEXT e;
@@ -762,7 +871,8 @@ END $$;
 --   2. They compare the tags and check the conditions. If one fails, they change nothing, and the caller sends the others again.
 --   3. They write each kind of row with the function for that kind. The last of them locks the queues.
 --
--- `commit_in_full` does just that. `commit_batch` takes shorter ways while all is as expected; otherwise it undoes them, and `commit_in_full` decides.
+-- `commit_with_jobs` does just that. `commit_batch` is for commits without jobs, and takes shorter ways while all is as expected.
+-- Otherwise it undoes them, and `commit_with_jobs` decides.
 --
 -- Callers sort the actors and the queues, and all functions lock them in that order, so there is no deadlock.
 --
@@ -772,7 +882,8 @@ END $$;
 -- read one table, and changed by their `ctid`. `queue + 0` hides a column from the index that does not fit, and `ORDER BY` picks the
 -- one that does.
 
--- Returns verdicts:
+-- The commit without jobs. It returns verdicts, which are texts `verdict,nth,found_tag,has_state,found_silo` that end before their first
+-- null. A function that returns rows would take the server longer to plan and to call.
 --
 --   'stored'          The whole batch is stored.
 --   'behind'          With that: a message that was appended to the `nth` queue may not be its first.
@@ -782,61 +893,9 @@ END $$;
 --   'unmet'           Nothing is stored, because the `nth` condition does not hold.
 --
 -- `may_be_new` is false if each actor is expected to have a tag, and so a row. The settings also hold in the functions that it calls.
-CREATE OR REPLACE FUNCTION quark.commit_in_full(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
-    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
-    queues quark.queue_change[])
-RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-SET lock_timeout = '4s'
-AS $$
-DECLARE has_blanks bool := false; mismatched int4[]; unmet int4[] := '{}'; q quark.queue_change;
-BEGIN
-    PERFORM quark.prepare_transaction();
-    IF quark.now_ms() > expires THEN
-        verdict := 'expired';
-        RETURN NEXT;
-        RETURN;
-    END IF;
-
-    IF may_be_new THEN has_blanks := quark.add_blanks(cl, actors); END IF;
-    mismatched := quark.lock_actors(cl, actors);
-    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions(cl, conditions); END IF;
-
-    IF cardinality(mismatched) + cardinality(unmet) > 0 THEN
-        IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
-        RETURN QUERY
-            SELECT CASE WHEN a.tag = c.tag THEN 'stored before' ELSE 'other tag' END, c.ordinality::int4, a.tag, a.silo, a.data IS NOT NULL
-            FROM unnest(actors) WITH ORDINALITY c
-                LEFT JOIN LATERAL (SELECT * FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id OFFSET 0) a ON true
-            WHERE c.ordinality = ANY (mismatched)
-            UNION ALL SELECT 'unmet', unnest(unmet), NULL, NULL, NULL;
-        RETURN;
-    END IF;
-
-    PERFORM quark.write_actors(cl, actors);
-    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
-    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys(cl, keys); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
-    -- Most queues get their first message or lose their last one, which these two do for all at once.
-    IF cardinality(queues) > 0 THEN queues := quark.open_queues(cl, queues); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.close_queues(cl, queues); END IF;
-    FOREACH q IN ARRAY queues LOOP
-        PERFORM quark.write_queue(cl, q);
-        verdict := 'behind'; nth := q.nth;
-        RETURN NEXT;
-    END LOOP;
-    verdict := 'stored'; nth := NULL;
-    RETURN NEXT;
-END $$;
-
--- The commit of silos. It takes the arguments of `commit_in_full`, and these:
 --
 --   to_look_up   The conditions after so many are about the time, or require that one of the first `new_keys` is free.
 --   before       The earliest time of those conditions.
---
--- Verdicts are texts `verdict,nth,found_tag,has_state,found_silo` that end before their first null. A function that returns rows would
--- take the server longer to plan and to call.
 CREATE OR REPLACE FUNCTION quark.commit_batch(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
     conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
     queues quark.queue_change[], to_look_up int4, new_keys int4, before int8)
@@ -848,11 +907,11 @@ DECLARE is_usual bool := quark.now_ms() <= expires; verdicts text[] := '{stored}
 BEGIN
     PERFORM quark.prepare_transaction();
     IF is_usual AND cardinality(actors) > 0 THEN
-        is_usual := quark.try_actors_with_keys(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
+        is_usual := quark.try_actors(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
     END IF;
     IF NOT is_usual THEN
-        RETURN ARRAY(SELECT concat_ws(',', verdict, nth, found_tag, CASE WHEN found_tag IS NOT NULL THEN has_state END, found_silo)
-            FROM quark.commit_in_full(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues));
+        RETURN quark.commit_with_jobs(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues, '{}', '{}', '{}', '{}',
+            '{}', '{}', '{}');
     END IF;
     IF cardinality(keys) > new_keys THEN PERFORM quark.write_keys(cl, keys[new_keys + 1:]); END IF;
     IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
@@ -1018,45 +1077,25 @@ BEGIN
     RETURN written_rows = cardinality(changes);
 END $$;
 
--- Locks and writes the actors, unless a tag or a condition is not as expected. Returns true if it has.
-CREATE OR REPLACE FUNCTION quark.try_actors(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[])
-RETURNS bool LANGUAGE plpgsql AS $$
-DECLARE a quark.actor_change; changed quark.actor_change[]; has_blanks bool; is_expected bool := true;
-BEGIN
-    IF NOT may_be_new THEN
-        BEGIN
-            is_expected := quark.replace_states(cl, actors);
-            IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
-            IF NOT is_expected THEN RAISE SQLSTATE 'QK001'; END IF;
-        EXCEPTION WHEN SQLSTATE 'QK001' THEN
-        END;
-        RETURN is_expected;
-    END IF;
-
-    FOREACH a IN ARRAY actors LOOP
-        IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
-    END LOOP;
-    has_blanks := quark.add_blanks(cl, actors);
-    IF cardinality(changed) > 0 THEN is_expected := quark.lock_actors(cl, changed) = '{}'; END IF;
-    IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
-    IF is_expected AND cardinality(changed) > 0 THEN PERFORM quark.write_actors(cl, changed); END IF;
-    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
-    RETURN is_expected;
-END $$;
-
 -- Locks and writes the actors, and adds new keys, unless anything is not as expected. Returns true if it has.
 --
 -- Adding a key shows that it was free. `conditions` are the others, and `before` is the earliest of those about the time.
-CREATE OR REPLACE FUNCTION quark.try_actors_with_keys(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[],
+CREATE OR REPLACE FUNCTION quark.try_actors(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[],
     before int8, keys quark.key_change[]) RETURNS bool LANGUAGE plpgsql AS $$
-DECLARE is_expected bool;
+DECLARE a quark.actor_change; changed quark.actor_change[]; has_blanks bool; is_expected bool := true;
 BEGIN
     IF may_be_new THEN
-        is_expected := quark.try_actors(cl, true, actors, conditions);
+        FOREACH a IN ARRAY actors LOOP
+            IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
+        END LOOP;
+        has_blanks := quark.add_blanks(cl, actors);
+        IF cardinality(changed) > 0 THEN is_expected := quark.lock_actors(cl, changed) = '{}'; END IF;
     ELSE
         is_expected := quark.replace_states(cl, actors);
-        IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
     END IF;
+    IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
+    IF is_expected AND cardinality(changed) > 0 THEN PERFORM quark.write_actors(cl, changed); END IF;
+    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
     IF is_expected AND cardinality(keys) > 0 THEN
         INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.index_key(c.name), c.name, c.body FROM unnest(keys) c;
     END IF;
@@ -1110,31 +1149,6 @@ BEGIN
 END $$;
 
 ---------------------------------------------------------------- The commit: queues
-
--- Locks the queues, and creates the missing ones: with their message if that is their only change, or else empty. Returns the
--- queues that still need their changes.
-CREATE OR REPLACE FUNCTION quark.open_queues(cl text, queues quark.queue_change[])
-RETURNS quark.queue_change[] LANGUAGE plpgsql AS $$ BEGIN
-    WITH wanted AS (
-        SELECT q, nextval('quark.numbers') AS number, q.changes[1] AS m,
-            cardinality(q.changes) = 1 AND (q.changes[1]).action = 'append' AS only_appends
-        FROM unnest(queues) q
-    ), created AS (
-        INSERT INTO quark.queue
-        SELECT number, only_appends::int4, number, coalesce((m).sent, 0), coalesce((m).due, 0), CASE WHEN (q).is_for_turns THEN number END,
-            (q).part, cl, (q).type, (q).id, quark.index_key((q).name), (q).name
-        FROM wanted
-        ON CONFLICT (cluster, part, type, id, key) DO UPDATE SET length = 0 WHERE false
-        RETURNING number, length
-    ), opened AS (
-        SELECT *, number IN (SELECT number FROM created WHERE length = 1) AS is_done FROM wanted
-    ), appended AS (
-        INSERT INTO quark.message
-        SELECT number, number, (m).sent, (m).version, (m).due, (m).id, nullif((m).sender, (q).name), (m).note, (m).body
-        FROM opened WHERE is_done)
-    SELECT ARRAY(SELECT q FROM opened WHERE NOT is_done) INTO queues;
-    RETURN queues;
-END $$;
 
 -- Deletes the queues whose only change removes their only message. Returns the others.
 CREATE OR REPLACE FUNCTION quark.close_queues(cl text, queues quark.queue_change[])
@@ -1206,7 +1220,7 @@ BEGIN
     END IF;
 END $$;
 
--- The shorter way of `commit_batch`. Most commits of a job append to one queue or update one message, and those take one statement for the
+-- Applies the changes of queues. Most commits append to one queue or update one message, and those take one statement for the
 -- whole batch. Returns the places of the queues in which an appended message may not be the first.
 CREATE OR REPLACE FUNCTION quark.write_queues(cl text, queues quark.queue_change[]) RETURNS int4[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -1283,7 +1297,7 @@ END $$;
 
 ---------------------------------------------------------------- The commit: jobs
 
--- The commit with jobs. It takes the arguments of `commit_in_full`, whose `actors` also have each actor whose jobs change, and these:
+-- The commit with jobs. It takes the first nine arguments of `commit_batch`, whose `actors` also have each actor whose jobs change, and these:
 --
 --   job_conditions   They are counted after `conditions`.
 --   job_changes      They are applied in their order.
@@ -1298,7 +1312,7 @@ END $$;
 --   'job news'      It adds an entry to a job with news that the run has not read.
 --   'entry news'    The same for the `nth` shortened commit.
 --
--- Jobs are locked only under the lock of their actor, or without waiting. So their order cannot cause a deadlock.
+-- Jobs are locked only under the lock of their actor, or without waiting for long. So their order cannot cause a deadlock.
 CREATE OR REPLACE FUNCTION quark.commit_with_jobs(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
     conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
     queues quark.queue_change[], job_conditions quark.job_condition[], job_changes quark.job_change[],
@@ -1349,7 +1363,7 @@ BEGIN
     END IF;
     -- Last, because no lock may be waited for after theirs.
     IF cardinality(stepping) > 0 THEN verdicts := verdicts || quark.add_entries(cl, stepping, steps); END IF;
-    IF cardinality(updated) > 0 THEN verdicts := verdicts || quark.update_jobs(cl, updated, states); END IF;
+    IF cardinality(updated) > 0 THEN verdicts := verdicts || quark.update_jobs(cl, updated, states, false); END IF;
     IF cardinality(forgotten) > 0 THEN verdicts := verdicts || quark.forget_jobs(cl, forgotten); END IF;
     RETURN verdicts;
 END $$;
@@ -1361,20 +1375,19 @@ BEGIN
     FOR n IN 1..cardinality(conditions) LOOP
         c := conditions[n];
         IF c.kind = 'no undos' THEN
-            holds := (SELECT number FROM quark.job
-                WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered') AND number > 0 AND has_undos ORDER BY stage, number LIMIT 1) IS NULL;
+            holds := (SELECT number FROM quark.open_jobs(cl, c.type, c.id) WHERE has_undos LIMIT 1) IS NULL;
         ELSIF c.kind = 'none after' THEN
-            holds := (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered')
-                AND number > 0 AND number > c.number ORDER BY stage, number LIMIT 1) IS NULL;
+            holds := (SELECT number FROM quark.open_jobs(cl, c.type, c.id) WHERE number > c.number LIMIT 1) IS NULL;
         ELSE
-            SELECT journal, version, news INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
+            SELECT coalesce(journal, number) AS journal, version, news INTO j FROM quark.job
+            WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
             IF c.kind = 'no entry' THEN
                 -- A statement of its own, which sees what was added while the lock was waited for.
                 holds := NOT EXISTS (SELECT FROM quark.entry WHERE key = quark.index_key(c.key) AND journal = j.journal AND number >= c.number);
             ELSIF c.kind = 'is absent' THEN
                 holds := NOT FOUND;
             ELSE
-                holds := c.number = CASE c.kind WHEN 'version' THEN j.version ELSE j.news END;
+                holds := FOUND AND c.number = coalesce(CASE c.kind WHEN 'version' THEN j.version ELSE j.news END, 0);
             END IF;
         END IF;
         IF holds IS NOT TRUE THEN unmet := unmet || (before + n); END IF;
@@ -1387,8 +1400,12 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.hold_front(cl text, a_type text, a_id text) RETURNS bool LANGUAGE plpgsql AS $$
 DECLARE front record;
 BEGIN
+    IF quark.half_of_job(a_id) IS NOT NULL THEN
+        UPDATE quark.job SET is_plain = false WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered'
+            AND job = (SELECT job FROM quark.plain_job(cl, a_type, a_id) WHERE stage = 'ordered' LIMIT 1);
+    END IF;
     SELECT job, is_first AND was_followed AS is_marked INTO front FROM quark.job
-    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND number > 0 ORDER BY number LIMIT 1 FOR NO KEY UPDATE;
+    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND NOT is_plain ORDER BY number LIMIT 1 FOR NO KEY UPDATE;
     IF NOT front.is_marked THEN
         UPDATE quark.job SET is_first = true, was_followed = true WHERE job = front.job AND cluster = cl AND type = a_type AND id = a_id;
     END IF;
@@ -1402,15 +1419,16 @@ BEGIN
     WITH given AS MATERIALIZED (
         SELECT c.*, cardinality(c.starts) > 0 AND cardinality(c.states) > 0
             AND (SELECT number FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id) IS NULL
-            AND (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
-                ORDER BY number LIMIT 1) IS NULL AS is_new
+            AND (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND NOT is_plain
+                ORDER BY number LIMIT 1) IS NULL
+            AND (SELECT number FROM quark.plain_job(cl, c.type, c.id) WHERE stage = 'ordered' LIMIT 1) IS NULL AS is_new
         FROM unnest(changes) c
     ), added AS (
-        INSERT INTO quark.job (journal, number, job, cluster, type, id, is_first, part, sender, sent, method, encoding, parent, priority,
+        INSERT INTO quark.job (number, job, cluster, type, id, is_plain, is_first, part, sender, sent, method, encoding, parent, priority,
             is_task, arguments, body, queue, fairness_key, expires, version, stage, status, holder, was_claimed, is_delayed, has_undos,
             is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for, error, replaced_by, note, result)
-        SELECT nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, true, b.part, b.sender, b.sent, b.method,
-            b.encoding, b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, s.*
+        SELECT nextval('quark.numbers'), c.job, cl, c.type, c.id, c.id = quark.made_id(c.job), true, b.part, b.sender, b.sent,
+            b.method, b.encoding, b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, s.*
         FROM given c, unnest(c.starts) b, unnest(c.states) s WHERE c.is_new)
     SELECT ARRAY(SELECT is_new FROM given) INTO is_done;
     RETURN is_done;
@@ -1440,18 +1458,20 @@ BEGIN
             CONTINUE WHEN is_started[n];
             b := c.starts[1];
             is_front := b.delayed_until IS NULL AND NOT quark.hold_front(cl, c.type, c.id);
-            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
-                arguments, body, queue, fairness_key, expires, is_first, is_delayed, stage, wakes)
-            VALUES (nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
+            INSERT INTO quark.job (number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
+                arguments, body, queue, fairness_key, expires, is_first, is_delayed, stage, wakes, is_plain)
+            VALUES (nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
                 b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, is_front, b.delayed_until IS NOT NULL,
-                CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0))
+                CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0),
+                c.id = quark.made_id(c.job) AND (is_front OR b.delayed_until IS NOT NULL))
             ON CONFLICT DO NOTHING;
             IF NOT (FOUND AND is_front) THEN verdicts := array_append(verdicts, concat('job behind,', n)); END IF;
             CONTINUE WHEN c.action = 'start';
             c.action := 'update if first';
         END IF;
 
-        SELECT journal, number, stage, is_first, news, retries INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
+        SELECT coalesce(journal, number) AS journal, stage, is_first, news, coalesce(retries, 0) AS retries INTO j FROM quark.job
+        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
         CONTINUE WHEN NOT FOUND OR c.action = 'update if first' AND NOT j.is_first;
         s := c.states[1]; e := c.entries[1];
         CASE c.action
@@ -1459,9 +1479,9 @@ BEGIN
             joins := s.stage = 'ordered' AND j.stage <> 'ordered';
             is_front := CASE WHEN joins THEN NOT quark.hold_front(cl, c.type, c.id) ELSE j.is_first AND s.stage = 'ordered' END;
             -- Workers take the tasks of one time by their numbers. With a new one, a task would wait until all others have joined too.
-            is_renumbered := joins AND (j.stage = 'ended' OR (SELECT number FROM quark.job
-                WHERE cluster = cl AND type = c.type AND id = c.id AND number > 0 AND number <> j.number ORDER BY stage, number LIMIT 1) IS NOT NULL);
+            is_renumbered := joins AND (j.stage = 'ended' OR (SELECT count(*) FROM quark.jobs_after(cl, c.type, c.id, '', 0, 'ordered', 2)) > 1);
             UPDATE quark.job SET is_first = is_front, number = CASE WHEN is_renumbered THEN nextval('quark.numbers') ELSE number END,
+                journal = CASE WHEN is_renumbered THEN j.journal ELSE journal END, is_plain = is_plain AND (is_front OR NOT joins),
                 version = s.version, stage = s.stage, status = s.status, holder = s.holder, was_claimed = s.was_claimed,
                 is_delayed = s.is_delayed, has_undos = s.has_undos, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
                 retry_at = s.retry_at, watched = s.watched, began = s.began, ended = s.ended, attempts = s.attempts, retries = s.retries,
@@ -1475,21 +1495,21 @@ BEGIN
         WHEN 'tell' THEN
             CONTINUE WHEN j.stage = 'ended' AND e.kind <> 'child' OR c.number <> j.retries;
             CONTINUE WHEN NOT quark.add_entry(j.journal, e);
-            UPDATE quark.job SET news = news + 1, verdict = CASE WHEN e.key = 'verdict ' THEN news + 1 ELSE verdict END
+            UPDATE quark.job SET news = coalesce(news, 0) + 1, verdict = CASE WHEN e.key = 'verdict ' THEN coalesce(news, 0) + 1 ELSE verdict END
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'replace' THEN
             UPDATE quark.job SET arguments = c.key WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'set expiry' THEN
             UPDATE quark.job SET expires = c.number WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'wake' THEN
-            UPDATE quark.job SET news = news + 1 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+            UPDATE quark.job SET news = coalesce(news, 0) + 1 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'retry' THEN
             CONTINUE WHEN j.stage <> 'ended' OR c.number <> j.retries;
             DELETE FROM quark.entry WHERE key = 'verdict ' AND journal = j.journal;
             is_front := NOT quark.hold_front(cl, c.type, c.id);
-            UPDATE quark.job SET is_first = is_front, number = nextval('quark.numbers'), version = c.version, stage = 'ordered',
-                status = 'queued', is_delayed = false, is_problem = false, verdict = NULL, wakes = 0, retry_at = NULL, ended = NULL,
-                retries = retries + 1
+            UPDATE quark.job SET is_first = is_front, is_plain = is_plain AND is_front, number = nextval('quark.numbers'), version = c.version,
+                stage = 'ordered', status = 'queued', is_delayed = false, is_problem = false, verdict = NULL, wakes = 0, retry_at = NULL,
+                ended = NULL, retries = j.retries + 1, journal = j.journal
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'remove' THEN
             DELETE FROM quark.entry WHERE key = quark.index_key(c.key) AND journal = j.journal AND c.key <> 'verdict ';
@@ -1518,8 +1538,8 @@ BEGIN
     WITH held AS MATERIALIZED (
         SELECT c.*, j.journal, j.news > c.its_number AS has_news
         FROM unnest(jobs, entries) c LEFT JOIN LATERAL (
-            SELECT journal, news FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version
-            FOR NO KEY UPDATE SKIP LOCKED) j ON true
+            SELECT coalesce(journal, number) AS journal, coalesce(news, 0) AS news FROM quark.job
+            WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version FOR NO KEY UPDATE SKIP LOCKED) j ON true
     ), added AS (
         INSERT INTO quark.entry AS old
         SELECT journal, nextval('quark.numbers'), number, sent, due, quark.index_key(key), kind, name, error, note, value
@@ -1534,25 +1554,34 @@ END $$;
 
 -- Claims, suspensions and ends. The job must be first, and must leave its place only if no other waits for that. Its `has_undos` must
 -- stay, because the condition 'no undos' locks only the actor.
-CREATE OR REPLACE FUNCTION quark.update_jobs(cl text, jobs quark.job_hold[], states quark.job_state[]) RETURNS text[]
-LANGUAGE plpgsql AS $$
-DECLARE held tid[]; done int4[];
+--
+-- A lock of its own is needed only if the conditions read other rows, or if another transaction may hold the job (`xmax`). Otherwise the
+-- update is the lock, and misses a row that has changed meanwhile. If it must wait for one, a second attempt locks all jobs first.
+CREATE OR REPLACE FUNCTION quark.update_jobs(cl text, jobs quark.job_hold[], states quark.job_state[], locks_all bool) RETURNS text[]
+LANGUAGE plpgsql SET lock_timeout = '5ms' AS $$
+DECLARE held tid[]; done int4[]; ignored text;
 BEGIN
+    IF locks_all THEN ignored := set_config('lock_timeout', '4s', true); END IF;
     held := ARRAY(SELECT (
-        SELECT ctid FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version
-        FOR NO KEY UPDATE SKIP LOCKED) FROM unnest(jobs) c);
+        SELECT CASE WHEN NOT (locks_all OR j.was_followed OR c.its_key IS NOT NULL OR j.xmax <> 0) THEN j.ctid ELSE (
+            SELECT ctid FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version
+            FOR NO KEY UPDATE SKIP LOCKED) END
+        FROM quark.job j WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version
+    ) FROM unnest(jobs) c);
     -- A statement of its own, which sees the entries and the jobs that were added before the locks.
     WITH updated AS (
         UPDATE quark.job j SET is_first = (c.stage = 'ordered'), version = c.version, stage = c.stage, status = c.status, holder = c.holder,
-            was_claimed = c.was_claimed, is_delayed = c.is_delayed, is_problem = c.is_problem, news_read = c.news_read, wakes = c.wakes,
-            retry_at = c.retry_at, watched = c.watched, began = c.began, ended = c.ended, attempts = c.attempts, retries = c.retries,
+            was_claimed = c.was_claimed, is_delayed = c.is_delayed, is_problem = c.is_problem, news_read = nullif(c.news_read, 0), wakes = c.wakes,
+            retry_at = c.retry_at, watched = c.watched, began = c.began, ended = c.ended, attempts = c.attempts, retries = nullif(c.retries, 0),
             waits_for = c.waits_for, error = c.error, replaced_by = c.replaced_by, note = c.note, result = coalesce(c.result, j.result)
         FROM unnest(held, jobs, states) c (its_row)
-        WHERE j.ctid = c.its_row AND j.is_first AND j.has_undos = c.has_undos
-            AND CASE WHEN c.its_key IS NULL THEN coalesce(j.news = c.its_number, true)
-                ELSE (SELECT number >= c.its_number FROM quark.entry WHERE key = quark.index_key(c.its_key) AND journal = j.journal) IS NOT TRUE END
+        -- After a wait, older servers check the `ctid` again only in the second form.
+        WHERE j.ctid = c.its_row AND (j.ctid = c.its_row) IS TRUE AND j.is_first AND j.has_undos = c.has_undos
+            AND CASE WHEN c.its_key IS NULL THEN coalesce(coalesce(j.news, 0) = c.its_number, true)
+                ELSE (SELECT number >= c.its_number FROM quark.entry
+                    WHERE key = quark.index_key(c.its_key) AND journal = coalesce(j.journal, j.number)) IS NOT TRUE END
             AND (c.stage = 'ordered' OR NOT j.was_followed OR (
-                SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
+                SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND NOT is_plain
                     AND number > j.number ORDER BY number LIMIT 1) IS NULL)
         RETURNING c.nth)
     SELECT ARRAY(SELECT nth FROM updated) INTO done;
@@ -1560,6 +1589,9 @@ BEGIN
         RETURN '{}';
     END IF;
     RETURN ARRAY(SELECT concat('left,', nth) FROM unnest(jobs) WHERE nth <> ALL (done));
+EXCEPTION WHEN lock_not_available THEN
+    IF locks_all THEN RAISE; END IF;
+    RETURN quark.update_jobs(cl, jobs, states, true);
 END $$;
 
 -- Jobs that have ended, and whose time is over.
@@ -1569,8 +1601,8 @@ BEGIN
     SELECT array_agg(j.ctid), array_agg(j.journal), array_agg(concat('left,', c.nth)) FILTER (WHERE j.ctid IS NULL)
     INTO held, journals, verdicts
     FROM unnest(jobs) c LEFT JOIN LATERAL (
-        SELECT ctid, journal FROM quark.job
-        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version AND stage = 'ended'
+        SELECT ctid, coalesce(journal, number) AS journal FROM quark.job
+        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND coalesce(version, 0) = c.its_version AND stage = 'ended'
         FOR UPDATE SKIP LOCKED) j ON true;
     DELETE FROM quark.job WHERE ctid = ANY (held);
     DELETE FROM quark.entry WHERE ctid = ANY (ARRAY(SELECT e.ctid FROM unnest(journals) its_journal, LATERAL (
@@ -1718,7 +1750,7 @@ BEGIN
     END LOOP;
     IF known IS NULL THEN
         SELECT id, ended INTO migrated FROM quark.job WHERE job = s.job_of_key AND cluster = cl AND type = s.type
-            AND id = coalesce(s.id, '~' || left(encode(s.job_of_key, 'hex'), 16)) AND (ended + kept < at) IS NOT TRUE;
+            AND id = coalesce(s.id, quark.made_id(s.job_of_key)) AND (ended + kept < at) IS NOT TRUE;
         IF FOUND THEN
             its_job := quark.job_id(s.type, migrated.id, s.job_of_key);
             UPDATE quark.answer SET ends = least(migrated.ended, at) + kept, body = head || convert_to(its_job, 'UTF8')
@@ -1771,21 +1803,21 @@ END $$;
 -- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
 -- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its expiry.
 CREATE OR REPLACE FUNCTION quark.rows_of_tasks(cl text, starts quark.new_start[], key_fields bytea[], trace bytea, at int8,
-    is_in_transaction bool) RETURNS TABLE (job bytea, cluster text, type text, id text, part int4, sender text, sent int8, method text,
-    encoding text, priority int4, is_task bool, queue text, fairness_key text, arguments bytea, body bytea, is_first bool, is_delayed bool,
-    stage text, wakes int8, expires int8) LANGUAGE sql STABLE AS $$
+    is_in_transaction bool) RETURNS TABLE (job bytea, cluster text, type text, id text, part int4, sender text, sent int8,
+    priority int4, is_task bool, queue text, fairness_key text, arguments bytea, body bytea, is_first bool, is_delayed bool,
+    stage text, wakes int8, expires int8, is_plain bool) LANGUAGE sql STABLE AS $$
     SELECT t.job, cl, t.type, a.id,
         -- The fourth byte of the hash, and then two bits of the third. The product has these two bytes twice in a row.
         coalesce(t.part, (((('x' || substr(md5(convert_to(t.type || ':' || a.id, 'UTF8')), 5, 4))::bit(16)::int8 * 65537) >> 14) & 1023)::int4),
-        CASE WHEN is_in_transaction THEN 'transactions' ELSE 'outside' END,
-        at, 'run', 'json', t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
+        CASE WHEN is_in_transaction THEN 'transactions' END, at, t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
         -- The number 14 of the field, and its length in three bytes.
         trace || '\x5001'::bytea || coalesce(key_fields[t.ordinality], '') || int4send(
             (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
         b.is_alone, NOT b.is_alone, CASE WHEN b.is_alone THEN 'ordered' ELSE 'delayed' END,
-        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END, greatest(t.expires_at, at + t.expires_after)
+        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END, greatest(t.expires_at, at + t.expires_after),
+        t.id IS NULL AND t.key IS NULL
     FROM unnest(starts) WITH ORDINALITY t,
-        LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
+        LATERAL (SELECT coalesce(t.id, '~' || left(md5(t.key), 16), quark.made_id(t.job)), octet_length(t.terms),
             coalesce(t.delay_until, at + t.delay)) a (id, size, due),
         LATERAL (SELECT t.id IS NULL AND a.due <= at) b (is_alone)
     WHERE t.is_task AND (t.key IS NULL OR key_fields[t.ordinality] IS NOT NULL)
@@ -1811,6 +1843,8 @@ BEGIN
             || quark.bytes_field(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
     END IF;
     FOREACH s IN ARRAY starts LOOP
+        -- A client that calls this directly may write the tables anyway, and has checked its starts as for any other store.
+        CONTINUE WHEN direct_at IS NOT NULL AND tasks IS NOT NULL AND s.is_task AND s.key IS NULL;
         IF (s.is_task AND s.type = ANY (tasks)) IS NOT TRUE THEN
             ignored := quark.check_receiver(s, caller);
             IF s.is_task THEN tasks := tasks || s.type; ELSE has_others := true; END IF;
@@ -1851,19 +1885,18 @@ BEGIN
     -- An insert that allows for conflicts costs a sixth more, and only a repetition has any. A short list is not worth a subtransaction.
     IF cardinality(starts) >= 1000 THEN
         BEGIN
-            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
-                queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
-            SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
-            FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL);
+            INSERT INTO quark.job (number, job, cluster, type, id, part, sender, sent, priority, is_task,
+                queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires, is_plain)
+            SELECT nextval('quark.numbers'), * FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL);
             tasks := NULL;
         EXCEPTION WHEN unique_violation THEN
         END;
     END IF;
     IF tasks IS NOT NULL THEN
-        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
-            queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
-        SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
-        FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL) ON CONFLICT DO NOTHING;
+        INSERT INTO quark.job (number, job, cluster, type, id, part, sender, sent, priority, is_task,
+            queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires, is_plain)
+        SELECT nextval('quark.numbers'), * FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL)
+        ON CONFLICT DO NOTHING;
     END IF;
     IF has_others THEN
         INSERT INTO quark.message
@@ -1906,7 +1939,7 @@ BEGIN
             coalesce(priority, 0), coalesce(ceil(date_part('epoch', delay) * 1000), 0), NULL, has_times OR if_exists <> 'queue',
             coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms, NULL,
             expires_after, expires_at)::quark.new_start], NULL, traceparent, NULL, 4194304, NULL, 'key'),
-        quark.job_id(a_type, coalesce(a_id, '~' || left(encode(job, 'hex'), 16)), job));
+        quark.job_id(a_type, coalesce(a_id, quark.made_id(job)), job));
 END $$;
 
 -- These four are for applications. They have their owner's rights, so that a role may be granted nothing else.
@@ -2106,8 +2139,7 @@ BEGIN
             'the value of the signal %s has %s bytes, the limit is 3145728', to_json(its_name), octet_length(payload));
     END IF;
     IF its_id IS NULL THEN
-        SELECT job INTO target FROM quark.job
-        WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND number > 0 AND verdict IS NULL
+        SELECT job INTO target FROM quark.open_jobs(cl, a_type, a_id) WHERE verdict IS NULL
         ORDER BY stage = 'delayed', stage = 'delayed' AND wakes <> 0, number LIMIT 1;
     ELSE
         SELECT replaced_by INTO alias_of FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id;
@@ -2140,10 +2172,10 @@ END $$;
 -- an id that has not been admitted may yet lead to another job.
 CREATE OR REPLACE FUNCTION quark.has_expired(cl text, a_type text, a_id text, its_id bytea) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     IF its_id IS NULL THEN
-        RETURN (SELECT bool_and((expires <= quark.now_ms() AND began IS NULL AND retries = 0) IS TRUE) FROM quark.job
-            WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND number > 0 AND verdict IS NULL) IS TRUE;
+        RETURN (SELECT bool_and((expires <= quark.now_ms() AND began IS NULL AND coalesce(retries, 0) = 0) IS TRUE)
+            FROM quark.open_jobs(cl, a_type, a_id) WHERE verdict IS NULL) IS TRUE;
     END IF;
-    RETURN (SELECT expires <= quark.now_ms() AND began IS NULL AND retries = 0 AND (stage = 'ordered' OR stage = 'delayed' AND wakes > 0)
+    RETURN (SELECT expires <= quark.now_ms() AND began IS NULL AND coalesce(retries, 0) = 0 AND (stage = 'ordered' OR stage = 'delayed' AND wakes > 0)
         FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id) IS TRUE;
 END $$;
 
@@ -2211,7 +2243,7 @@ BEGIN
         SELECT (0, type, id, get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', true, changes)::quark.queue_change
         FROM receivers ORDER BY type COLLATE "C", id COLLATE "C")
     INTO queues;
-    PERFORM FROM quark.commit_in_full(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues);
+    PERFORM quark.commit_batch(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues, 0, 0, NULL);
     RETURN QUERY SELECT q.type, q.id FROM unnest(queues) q;
 END $$;
 
@@ -2265,8 +2297,8 @@ BEGIN
         is_stored := 'stored' = ANY (quark.commit_with_jobs(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
             NEW.keys, NEW.reminders, NEW.items, NEW.queues, NEW.job_conditions, NEW.job_changes, '{}', '{}', '{}', '{}', '{}'));
     ELSE
-        is_stored := EXISTS (SELECT FROM quark.commit_joined(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
-            NEW.keys, NEW.reminders, NEW.items, NEW.queues) WHERE verdict = 'stored');
+        is_stored := 'stored' = ANY (quark.commit_batch(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
+            NEW.keys, NEW.reminders, NEW.items, NEW.queues, cardinality(NEW.conditions), 0, NULL));
     END IF;
     IF NOT is_stored THEN
         RAISE SQLSTATE 'QK002' USING MESSAGE = 'the turn is outdated, and was rolled back';
@@ -2280,44 +2312,6 @@ FOR EACH ROW EXECUTE FUNCTION quark.commit_turn();
 -- Also in a session that has switched triggers off, which would commit the application's rows alone.
 ALTER TABLE quark.turn ENABLE ALWAYS TRIGGER commit_turn;
 
--- The commit of such a turn. It takes and returns the same as `commit_in_full`, and first tries `replace_states`.
-CREATE OR REPLACE FUNCTION quark.commit_joined(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
-    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
-    queues quark.queue_change[])
-RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-SET lock_timeout = '4s'
-AS $$
-DECLARE is_usual bool := NOT may_be_new AND quark.now_ms() <= expires; q quark.queue_change;
-BEGIN
-    IF is_usual THEN
-        PERFORM quark.prepare_transaction();
-        BEGIN
-            is_usual := quark.replace_states(cl, actors);
-            IF is_usual AND cardinality(conditions) > 0 THEN is_usual := quark.check_conditions(cl, conditions) = '{}'; END IF;
-            IF NOT is_usual THEN RAISE SQLSTATE 'QK001'; END IF;
-        EXCEPTION WHEN SQLSTATE 'QK001' THEN
-        END;
-    END IF;
-    IF NOT is_usual THEN
-        RETURN QUERY SELECT * FROM quark.commit_in_full(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
-        RETURN;
-    END IF;
-
-    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys(cl, keys); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.open_queues(cl, queues); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.close_queues(cl, queues); END IF;
-    FOREACH q IN ARRAY queues LOOP
-        PERFORM quark.write_queue(cl, q);
-        verdict := 'behind'; nth := q.nth;
-        RETURN NEXT;
-    END LOOP;
-    verdict := 'stored'; nth := NULL;
-    RETURN NEXT;
-END $$;
-
 ---------------------------------------------------------------- Queries of applications
 
 CREATE OR REPLACE VIEW quark.states AS
@@ -2326,16 +2320,15 @@ SELECT cluster, type, id, CASE WHEN encoding = 'json' THEN quark.as_json(data) E
     CASE WHEN encoding = 'raw' THEN data ELSE quark.without_shape(data) END AS data
 FROM quark.actor WHERE data IS NOT NULL;
 
--- In this view and the next, the conditions that always hold let a query use the indexes.
 CREATE OR REPLACE VIEW quark.jobs AS
-SELECT cluster, type, id, quark.job_id(type, id, job) AS job, method COLLATE "C", status COLLATE "default",
+SELECT cluster, type, id, quark.job_id(type, id, job) AS job, coalesce(method, 'run') COLLATE "C" AS method, status,
     to_timestamp(ended / 1000.0) AS ended, error,
-    CASE WHEN encoding = 'json' THEN quark.as_json(nullif(arguments, '')) END AS arguments,
-    CASE WHEN encoding = 'json' THEN quark.as_json(nullif(result, '')) END AS result,
-    to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
+    CASE WHEN coalesce(encoding, 'json') = 'json' THEN quark.as_json(nullif(arguments, '')) END AS arguments,
+    CASE WHEN coalesce(encoding, 'json') = 'json' THEN quark.as_json(nullif(result, '')) END AS result,
+    to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, coalesce(attempts, 0) AS attempts, parent, waits_for,
     CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
     CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by, queue, fairness_key
-FROM quark.job WHERE number > 0 AND status <> '';
+FROM quark.job;
 
 -- One row for each step and wait.
 -- A `note` is protobuf. It begins with \xb801 if it has a count: the kind of a mark, or the place of an outcome's undo.
@@ -2347,7 +2340,7 @@ SELECT j.cluster, j.type, j.id, quark.job_id(j.type, j.id, j.job) AS job, replac
         WHEN s.mark IN ('\xb80101', '\xb80103') THEN 'cancelled'
         WHEN s.wait_ends <= coalesce(j.ended, (date_part('epoch', now()) * 1000)::int8) THEN 'done'
         WHEN j.ended IS NOT NULL THEN 'cancelled' ELSE 'waiting' END AS status,
-    CASE WHEN j.encoding = 'json' THEN quark.as_json(nullif(s.result, '')) END AS result,
+    CASE WHEN coalesce(j.encoding, 'json') = 'json' THEN quark.as_json(nullif(s.result, '')) END AS result,
     CASE WHEN s.ended IS NULL THEN s.last_error ELSE s.error END AS error, coalesce(s.attempts, 0) AS attempts, s.child,
     to_timestamp(s.began / 1000.0) AS began, to_timestamp(s.ended / 1000.0) AS ended,
     CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due,
@@ -2364,8 +2357,7 @@ FROM quark.job j, LATERAL (
         convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
     -- A job that gathers children stores their outcomes only when the last has ended.
     FROM quark.entry, LATERAL (SELECT kind = 'outcome' OR kind = 'child' AND number % 2 = 0 AND error IS NULL AND j.ended IS NULL) e (has_end)
-    WHERE journal = j.journal AND position > 0 AND name <> '' AND kind NOT IN ('signal', 'requests') GROUP BY name) s
-WHERE j.number > 0;
+    WHERE journal = coalesce(j.journal, j.number) AND position > 0 AND name <> '' AND kind NOT IN ('signal', 'requests') GROUP BY name) s;
 
 -- Returns the statement that creates an index for `state->>'field'` of `quark.states`, or for `state->'field'`. It is not run here,
 -- because a function cannot create an index without blocking the commits.
