@@ -7,6 +7,7 @@ import inspect
 import re
 import sys
 import typing
+from types import CoroutineType
 from typing import Any, Callable, Dict, FrozenSet, List, Mapping, NamedTuple, Optional, Sequence, Tuple, cast
 
 import msgspec
@@ -46,6 +47,8 @@ class Method:
         except (TypeError, ValueError) as error:
             raise TypeError(f"{self.full_name}: {error}") from error
         self.function, test = member.function, member.kind(self.signature.return_annotation)
+        #: Spares each run of a task the wrappers of `function`.
+        self.static = member.static if self._is_task else None
         self.is_async = test in (inspect.isasyncgenfunction, inspect.iscoroutinefunction)
         #: True if the method is a generator. Generators are always interleaved.
         self.has_parts = test in (inspect.isasyncgenfunction, inspect.isgeneratorfunction)
@@ -189,7 +192,7 @@ class Method:
 
     def reply(self, result: Any) -> bytes:
         """Encodes the result of the method. That of a job raises ``UnfitResult`` if it cannot be stored."""
-        if inspect.iscoroutine(result):
+        if type(result) is CoroutineType:
             result.close()
             reason = "an await is missing" if self.is_async else "the method is not a coroutine function; make it an `async def`"
         else:

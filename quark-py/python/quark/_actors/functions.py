@@ -5,7 +5,7 @@ import functools
 import inspect
 import sys
 import typing
-from typing import Any, Callable, Dict, Iterator, List, NamedTuple
+from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Optional
 
 from .base import FREE_NAMES, Actor
 
@@ -111,6 +111,13 @@ class Member(NamedTuple):
             return await result if inspect.isawaitable(result) else result
 
         return awaited
+
+    @property
+    def static(self) -> Optional[Callable[..., Any]]:
+        """The function of a static method, if a call of that does the same as `function` does with an actor."""
+        function = self.value.__func__ if type(self.value) is staticmethod else None
+        is_coroutine = inspect.isfunction(function) and function.__code__.co_flags & inspect.CO_COROUTINE
+        return function if is_coroutine or self.kind() is inspect.isfunction else None
 
 
 def _bound(value: Any, actor: Any) -> Any:

@@ -98,7 +98,7 @@ class View:
 
     def note_context(self) -> None:
         """Precedes the code of a job and its `around`, on their thread."""
-        if configuration.has_context() and self.job.start_context:
+        if self.job.start_context and configuration.has_context():
             with contextlib.suppress(Exception):  # The function may need a request.
                 self.context_before = configuration.context()
 
@@ -110,7 +110,8 @@ class View:
         self.state_reads += 1
         stored = self.job.state
         if stored != self._seen:
-            self._check_state()
+            if self._encoded is not None:
+                self._check_state()
             self._copy, self._encoded, _ = self.actor._quark_runner.state.load(stored, self.actor.upgrade)
             self._seen = stored
         return self._copy
@@ -130,14 +131,14 @@ class View:
 
     def check_unchanged(self) -> None:
         """Reports changes of the copies, which are about to be dropped."""
-        self._check_state()
+        if self._encoded is not None:
+            self._check_state()
         if self._values:
             for watched in list(self._values.values()):
                 self._check(*watched)
 
     def _check_state(self) -> None:
-        if self._encoded is not None:
-            self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
+        self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
 
     def _check(self, what: str, values: "Values", copy: Any, encoded: Optional[bytes]) -> None:
         try:

@@ -7,6 +7,7 @@ import inspect
 import threading
 import time
 from logging import ERROR, WARNING
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
 
 from .. import _quark
@@ -15,7 +16,7 @@ from .._actors.interleaving import NO_TURN, Turn, View
 from .._actors.messages import enqueue_in_turn
 from .._actors.refusals import ArgumentsError, failed_steps_in, failure, first_verdict, is_own, own
 from .._actors.retries import Retry, RetryLater, is_final, sole_member
-from .._workflows.step_levels import order_asyncio, with_all_steps
+from .._workflows.step_levels import order_asyncio
 from .._runtime import logging, requests
 from .._runtime.around import Run
 from .._runtime.contexts import separate
@@ -146,6 +147,7 @@ class Hook:
     """`on_activate`, `on_deactivate` or the method of a timer. They run like methods, but without a reply."""
 
     is_interleaved = has_parts = False
+    static: Optional[Callable[..., Any]] = None
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function, self.is_async = function, inspect.iscoroutinefunction(function)
@@ -219,7 +221,8 @@ class Runner:
         """A task has no state and no hooks, so it needs no activation."""
         actor = self._kind.__new__(self._kind)
         actor.id, actor._quark_runner, actor._quark_turn, actor._quark_end = job.actor_id, self, NO_TURN, None
-        self.load(job, actor)
+        actor._quark_state, actor._quark_stored = None, self.state.default
+        actor._quark_unknown = actor._quark_collections = None
         return actor
 
     def described(self, job: Job, actor: Any, method: Union[Method, Hook]) -> Run:
@@ -331,7 +334,7 @@ class Runner:
     def end(self, job: Job, actor: Any, method: Union[Method, Hook], result: Any) -> Optional[Job]:
         """Ends a step that succeeded."""
         # A coroutine is work that has not run, so it stays an error.
-        reply = None if job.drops_result and not inspect.iscoroutine(result) else method.reply(result)
+        reply = None if job.drops_result and type(result) is not CoroutineType else method.reply(result)
         if method.is_interleaved:
             view = running.get()
             view.check_unchanged()
@@ -500,11 +503,12 @@ class Runner:
 
     def _run_beside(self, job: Job) -> None:
         pool = self._handler_context.pool if self._is_task else None
-        self.proceed(self.run_here(job) if pool is None else pool(self, job))
+        if (following := self.run_here(job) if pool is None else pool(self, job)) is not None:
+            self.proceed(following)
 
     def run_here(self, job: Job, context: Optional[contextvars.Context] = None) -> Optional[Job]:
         """Runs one job on this thread, by default in a `new_context`. Returns the actor's next one."""
-        return (self.new_context() if context is None else context).run(self._run, job)
+        return (separate(self._handler_context.context) if context is None else context).run(self._run, job)
 
     def proceed(self, job: Optional[Job]) -> None:
         """Continues with the next job on another thread."""
@@ -559,7 +563,7 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
             running.get().thread = threading.get_ident()
         if job.is_job:
             order_asyncio()
-        result = method.function(actor, *values, **names)
+        result = method.function(actor, *values, **names) if method.static is None else method.static(*values, **names)
         if not method.has_parts or job.request is None:
             return result
         return send_all_blocking(job.request, result, method.reply)
@@ -567,19 +571,13 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
     name, runner = getattr(method.function, "__qualname__", "the method"), actor._quark_runner
     if job.is_job:
         running.get().note_context()
-    elif runner.around is None:
+    if runner.around is not None:
+        with runner.around.of(runner.described(job, actor, method)), CodeOnThread(job if job.is_job else None):
+            return requests.call_on_thread(work, name)
+    if not job.is_job:
         return requests.call_on_thread(work, name)
-    around = contextlib.nullcontext() if runner.around is None else runner.around.of(runner.described(job, actor, method))
-    with around, CodeOnThread(job if job.is_job else None):
+    with CodeOnThread(job):
         return requests.call_on_thread(work, name)
-
-
-def _call_on_loop(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any], names: Mapping[str, Any]) -> Awaitable[Any]:
-    """Calls an `async def` method, and sends what it yields."""
-    called: Awaitable[Any] = method.function(actor, *values, **names)
-    if method.has_parts and job.request is not None:
-        return send_all(job.request, called, method.reply, running.get().outside_turn)
-    return with_all_steps(running.get(), called) if job.is_job else called
 
 
 def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
@@ -593,6 +591,15 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
     cancelled = "its silo stops, or it took too long"
 
+    def call_on_loop(
+        job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any], names: Mapping[str, Any], loop: asyncio.AbstractEventLoop
+    ) -> Awaitable[Any]:
+        """Calls an `async def` method, and sends what it yields."""
+        called: Awaitable[Any] = method.function(actor, *values, **names) if method.static is None else method.static(*values, **names)
+        if method.has_parts and job.request is not None:
+            return send_all(job.request, called, method.reply, running.get().outside_turn)
+        return leftovers.with_all_steps(running.get(), called, loop) if job.is_job else called
+
     async def run(job: Job, bridge: _quark.Bridge, loop: asyncio.AbstractEventLoop, task: Any = None) -> Optional[Job]:
         actor = method = None
         try:
@@ -602,10 +609,10 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             if method.is_async and job.is_job:
                 running.get().note_context()
             if method.is_async and runner.around is None:
-                result = await _call_on_loop(job, method, actor, values, names)
+                result = await call_on_loop(job, method, actor, values, names, loop)
             elif method.is_async and runner.around is not None:
                 with runner.around.of(runner.described(job, actor, method)):
-                    result = await _call_on_loop(job, method, actor, values, names)
+                    result = await call_on_loop(job, method, actor, values, names, loop)
             else:
                 in_context = contextvars.copy_context().run
                 work = functools.partial(in_context, call, job, method, actor, values, names)

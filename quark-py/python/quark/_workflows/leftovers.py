@@ -2,19 +2,37 @@
 
 import asyncio
 import contextvars
-from typing import TYPE_CHECKING, Any, Optional
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any, Optional, TypeVar
 
+from .._actors.interleaving import View
 from .._fence.callbacks import group_of, waiters_of
 from .._fence.waiting_tasks import context_of, frames_of
 from .._runtime.owner import running, running_step
 from .clean_up import is_cleaning_up
+from .step_levels import Level, order_asyncio
 
 if TYPE_CHECKING:
     from .._host.lifecycle import Job
-    from .step_levels import Level
+
+_Result = TypeVar("_Result")
 
 
-async def unwind(job: "Job", level: "Optional[Level]", error: BaseException) -> None:
+async def with_all_steps(view: View, job: Awaitable[_Result], loop: asyncio.AbstractEventLoop) -> _Result:
+    """Runs a job until no task is left in its steps."""
+    order_asyncio()
+    view.task = id(asyncio.current_task(loop))
+    try:
+        result = await job
+    except BaseException as error:
+        await unwind(view.job, view.level, error)
+        raise
+    if view.level is not None:
+        await view.level.finish(True)
+    return result
+
+
+async def unwind(job: "Job", level: Optional[Level], error: BaseException) -> None:
     """Follows the code of a job or of an attempt that has raised, in its task. A job without steps has no level."""
     is_failure = isinstance(error, Exception) and not job.is_cancelled
     try:

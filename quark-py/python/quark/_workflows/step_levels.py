@@ -5,8 +5,8 @@ import contextvars
 import functools
 import sys
 import time
-from collections.abc import Awaitable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional
 
 from .. import _quark
 from .._actors.interleaving import View
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from .._host.lifecycle import Job
     from .branch_order import Races
 
-_Result = TypeVar("_Result")
 #: Their frames are left out when a line of the program is named.
 _LIBRARIES = ("quark", "django", "sqlalchemy", "contextlib", "asgiref", "functools")
 #: In a branch: the identity of its level, and the name of the last step that it has passed, which tells it from the
@@ -497,21 +496,3 @@ def _order_asyncio_once() -> None:
     from .plain_races import PlainRaces
 
     ordered_asyncio.install(in_job, PlainRaces(level_in))
-
-
-async def with_all_steps(view: View, job: Awaitable[_Result]) -> _Result:
-    """Runs a job until no task is left in its steps."""
-    import asyncio
-
-    order_asyncio()
-    view.task = id(asyncio.current_task())
-    try:
-        result = await job
-    except BaseException as error:
-        from . import leftovers
-
-        await leftovers.unwind(view.job, view.level, error)
-        raise
-    if view.level is not None:
-        await view.level.finish(True)
-    return result
