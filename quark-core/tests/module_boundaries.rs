@@ -117,7 +117,7 @@ const ROOMS: &[&[&str]] = &[
     &["persist", "persist/turn_changes", "persist/settings"],
     &["persist/options"],
     &["persist/rows"],
-    &["values/forcing"],
+    &["values/forcing", "values/start"],
     &["values/letter", "values/limit", "values/sets", "values/collection_rows"],
     &["values/reminder", "values/start_options", "values/task_slots", "values/job_policy"],
     &["values/attempt_policy"],
@@ -204,6 +204,26 @@ fn imports_point_downwards() {
     assert!(check_imports(&core.join("../quark-actors/src"), ROOMS) > 500);
     assert!(check_imports(&core.join("../quark-ffi/src"), FFI_LAYERS) > 200);
     assert!(check_imports(&core.join("../quark-py/src"), PYTHON_LAYERS) > 100);
+}
+
+#[test]
+fn only_a_start_builds_the_row_of_a_job() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../quark-actors/src");
+    let (mut files, mut builders) = (Vec::new(), BTreeSet::new());
+    sources(&root, &mut files);
+    for file in files {
+        let name = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
+        let Some(code) = product_code(&file, &name).filter(|_| !name.starts_with("storage/")) else {
+            continue;
+        };
+        let is_row = |path: &String| {
+            path.starts_with("storage/") && path.split('/').any(|part| ["NewJob", "NewStart"].contains(&part))
+        };
+        if imports_of(name.trim_end_matches(".rs"), &code).iter().any(is_row) {
+            builders.insert(name);
+        }
+    }
+    assert_eq!(Vec::from_iter(builders), ["values/start.rs"]);
 }
 
 /// Returns the layer of a path, and its entry in that layer.

@@ -1,12 +1,10 @@
 //! The start of a job by a step of another.
 
-use std::time::SystemTime;
-
 use quark_core::{Error, ErrorKind, Result};
 
 use super::step_plan::StepPlan;
 use crate::persist::type_context::silo_ended;
-use crate::rules::jobs::{JobId, StoredJob};
+use crate::rules::jobs::{JobId, Start, Way};
 use crate::rules::runs::Delivery;
 use crate::rules::workflows::{Entry, StepPath};
 use crate::storage::commit::RowChange;
@@ -87,11 +85,6 @@ pub(super) fn started(
     child.body.parent.iter_mut().for_each(|parent| path.as_str().clone_into(&mut parent.path));
     let id = JobId::new(child.to(), job.stored_job().journal().child_id(path));
     let entry = Entry::of_beginning(path, has_undo, id.to_string());
-    let sender = Queue::of(job.work().actor());
-    if child.body.is_task() {
-        return (entry, vec![child.body.requested(&id, sender)]);
-    }
-    let sent =
-        if child.body.has_delay() { whole_millis(job.context().now()) } else { SystemTime::UNIX_EPOCH };
-    (entry, StoredJob::new(id, sender, sent, *child.body).started())
+    let start = Start::of_job(id, Queue::of(job.work().actor()), *child.body);
+    (entry, vec![start.added(Way::FromRun, whole_millis(job.context().now()))])
 }

@@ -13,6 +13,7 @@ use crate::storage::queues::{MessageId, Queue};
 use crate::storage::transactions::Transaction;
 use crate::values::collection_rows::ItemChanges;
 use crate::values::letter::{Body, OutgoingMessage};
+use crate::values::start::Start;
 
 /// The most messages that a turn may enqueue, and their size in bytes.
 const MAX_MESSAGES: usize = 10_000;
@@ -186,7 +187,7 @@ impl Rows {
         letter: &OutgoingMessage,
         sender: Queue,
     ) -> Result<MessageId> {
-        let change = letter.body.posted(letter.to(), id, sender);
+        let change = Start::posted(&letter.body, letter.to(), id, sender);
         self.make_room(1, change.bytes())?;
         self.push(change);
         Ok(id)

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use quark_core::Text;
 
-use super::jobs::{Expiry, JobId};
+use super::jobs::{Expiry, JobId, JobStart};
 use super::queues::MessageId;
 
 /// The starts of one statement.
@@ -24,16 +24,14 @@ pub struct NewStart {
     pub id: JobId,
     /// False for a task whose id Quark has made.
     pub has_chosen_id: bool,
-    /// The method and the encoding; `None` for a task.
-    pub method: Option<(String, String)>,
+    /// The columns of its row, apart from its sender and its time.
+    pub start: JobStart,
     /// It starts a job that is remembered.
     pub is_tracked: bool,
     /// Its idempotency key. Only the transactions of applications give one.
     pub key: Option<Text>,
     /// The job whose row may stand for that key after a migration.
     pub job_of_key: Option<MessageId>,
-    /// Its priority.
-    pub priority: i16,
     /// The time from its start until it is due.
     pub delay: Duration,
     /// Takes the place of that.
@@ -42,10 +40,6 @@ pub struct NewStart {
     pub expiry: Option<Expiry>,
     /// It is added as an arrival, whatever its delay is.
     pub needs_admission: bool,
-    /// The queue that its start names, or an empty string.
-    pub queue: Text,
-    /// Its fairness key, or an empty string.
-    pub fairness_key: Text,
     /// Its encoded arguments.
     pub arguments: Bytes,
     /// Its encoded options. Opaque to the store.

@@ -9,9 +9,8 @@ use quark_core::host::{self, Asked, CallKey, Reason, RequestScope};
 use quark_core::{Actor, Call, Caller, Delivered, Error, ErrorKind, Result, Text, View};
 use serde::Serialize;
 
-use crate::storage::commit::RowChange;
-use crate::storage::jobs::{JobChange, JobId, JobStart, NewJob};
-use crate::storage::queues::{MessageId, Queue, StoredKey, StoredMessage};
+use crate::storage::jobs::JobId;
+use crate::storage::queues::{MessageId, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::values::reminder::DueCall;
 use crate::values::start_options::{
@@ -164,6 +163,12 @@ impl Letter {
         Self { max_payload: bytes, ..self }
     }
 
+    /// Replaces its encoded arguments. Not a stable interface.
+    #[doc(hidden)]
+    pub fn arguments(self, arguments: Bytes) -> Self {
+        Self { arguments: Ok(arguments), ..self }
+    }
+
     /// Says that this job starts its own task and id with the letter. Not a stable interface.
     #[doc(hidden)]
     pub fn successor_of(self, job: &JobId) -> Self {
@@ -215,18 +220,10 @@ impl Letter {
         checked.map_err(|error| in_start_of(self.task_name().as_deref(), error))
     }
 
-    /// Lets all starts of a task with this key meet, also without an id.
-    pub(crate) fn for_key(mut self, key: Option<&CallKey>) -> Self {
-        if let Some(key) = key.filter(|_| self.lacks_id) {
-            self.to.actor_id = made_id(Some(key.text()));
-        }
-        self
-    }
-
-    /// The same for a task whose job gets this id.
-    pub(crate) fn for_job(mut self, job: MessageId) -> Self {
+    /// Gives a task without an id one that follows from that of its job or, so that all starts with a key meet, from the key.
+    pub(crate) fn for_job(mut self, job: MessageId, key: Option<&CallKey>) -> Self {
         if self.lacks_id {
-            self.to.actor_id = id_made_of(job);
+            self.to.actor_id = key.map_or_else(|| id_made_of(job), |key| made_id(Some(key.text())));
         }
         self
     }
@@ -505,52 +502,11 @@ impl Body {
         self.terms.as_ref().is_some_and(|terms| terms.has_chosen_id) || !may_be_made(&task.actor_id)
     }
 
-    /// Returns the change by which a commit sends it to any actor. A task is a row at once, and all else waits in a queue.
-    pub(crate) fn posted(&self, to: ActorKey, id: MessageId, sender: Queue) -> RowChange {
-        if self.is_task() {
-            return self.requested(&JobId::new(to, id), sender);
-        }
-        let message = StoredMessage::with_id(id, sender.clone(), self.encode_to_vec().into());
-        RowChange::Append { to, queue: sender, message }
-    }
-
-    /// Returns the change that starts a job without a look at the others. Unless its terms concern none of them, and need no time, it is
-    /// an *arrival*: a delayed row that is due at once.
-    pub(crate) fn requested(&self, id: &JobId, sender: Queue) -> RowChange {
-        let is_alone = self.is_task() && !self.has_chosen_id(id.actor()) && !self.has_delay();
-        let start = self.start(sender, SystemTime::UNIX_EPOCH);
-        RowChange::job(
-            id,
-            JobChange::Start(self.new_job(start, (!is_alone).then_some(SystemTime::UNIX_EPOCH))),
-        )
-    }
-
-    /// Returns what the row of its job has of it.
-    pub(crate) fn start(&self, sender: Queue, sent: SystemTime) -> JobStart {
-        JobStart {
-            sender,
-            sent,
-            method: (&self.method).into(),
-            encoding: (&self.encoding).into(),
-            parent: self.parent.as_ref().map(|parent| (&parent.job).into()).unwrap_or_default(),
-            priority: self.priority(),
-            is_task: self.is_task(),
-            queue: self.queue().into(),
-            fairness_key: self.fairness_key().into(),
-        }
-    }
-
-    pub(crate) fn new_job(&self, start: JobStart, delayed_until: Option<SystemTime>) -> NewJob {
-        let rest =
-            Self { method: String::new(), encoding: String::new(), arguments: Bytes::new(), ..self.clone() };
-        let expiry = self.terms.as_ref().and_then(|terms| terms.expiry());
-        NewJob {
-            start,
-            arguments: self.arguments.clone(),
-            body: rest.encode_to_vec().into(),
-            delayed_until,
-            expiry,
-        }
+    /// Encodes what the row of its job has in no column.
+    pub(crate) fn into_stored(self) -> Bytes {
+        Self { method: String::new(), encoding: String::new(), arguments: Bytes::new(), ..self }
+            .encode_to_vec()
+            .into()
     }
 
     pub(crate) fn priority(&self) -> i16 {
@@ -564,16 +520,6 @@ impl Body {
     /// Returns the delay of a job that is started at this time.
     pub(crate) fn delay_from(&self, sent: SystemTime) -> Duration {
         self.terms.as_ref().map_or(Duration::ZERO, |terms| terms.delay_from(sent))
-    }
-
-    /// Returns the queue that its start has named, or else an empty string.
-    pub(crate) fn queue(&self) -> &str {
-        self.terms.as_ref().map_or("", |terms| terms.queue())
-    }
-
-    /// Returns an empty string for a job without one, and for that of an actor.
-    pub(crate) fn fairness_key(&self) -> &str {
-        self.terms.as_ref().filter(|terms| terms.is_task).map_or("", |terms| terms.fairness_key())
     }
 
     pub(crate) fn context(&self) -> &BTreeMap<String, String> {

@@ -1,4 +1,4 @@
-//! The values that the other floors pass around and store: messages, start options, reminders, limits, policies and errors.
+//! The values that the other floors pass around and store: messages, starts, reminders, limits, policies and errors.
 //!
 //! Each checks itself and knows its stored form. This floor may use the types of `storage`, and `base`.
 
@@ -12,6 +12,7 @@ pub(crate) mod refusal;
 pub(crate) mod reminder;
 pub(crate) mod retry;
 pub(crate) mod sets;
+pub(crate) mod start;
 pub(crate) mod start_options;
 pub(crate) mod step_failed;
 pub(crate) mod task_slots;

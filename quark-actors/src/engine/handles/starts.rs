@@ -16,7 +16,7 @@ use quark_core::{Error, ErrorKind, Result, TransportConfig};
 
 use super::store_client::StoreClient;
 use crate::engine::jobs::start_writer::{KeyWas, StartWriter, for_function};
-use crate::rules::jobs::{Among, JobId, Start};
+use crate::rules::jobs::{JobId, Start, Way};
 use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::MessageId;
 use crate::values::letter::Letter;
@@ -102,11 +102,11 @@ impl Starts {
     /// Iterates over the statements with which a transaction of PostgreSQL stores them, each with the position that errors give to its
     /// first start.
     pub fn statements(&self) -> impl Iterator<Item = (Option<usize>, NewStarts)> {
-        let among = if self.all.len() > 1 { Among::Others } else { Among::Nothing };
+        let way = if self.all.len() > 1 { Way::Together } else { Way::Alone };
         let ranges = self.ranges(if self.has_keys() { STATEMENT_WITH_KEYS } else { STATEMENT });
         ranges.into_iter().map(move |range| {
             let position = (self.kind == Kind::List).then_some(range.start);
-            (position, for_function(&Vec::from_iter(&self.all[range]), among))
+            (position, for_function(&Vec::from_iter(&self.all[range]), way))
         })
     }
 

@@ -13,7 +13,7 @@ use crate::engine::wakeup::Wakeup;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
 use crate::persist::{Pages, StoreLink};
-use crate::rules::jobs::{JobId, StoredJob, is_remembered, verdicts};
+use crate::rules::jobs::{JobId, StoredJob, Way, is_remembered, verdicts};
 use crate::rules::runs::{Delivery, QueuedMessage};
 use crate::rules::workflows::Dismissal;
 use crate::storage::ActorKey;
@@ -146,7 +146,7 @@ impl Dropped {
     fn remove(&mut self, context: &TypeContext, message: &QueuedMessage, how: Dismissal, rows: &mut Rows) {
         rows.push(message.removal());
         if how == Dismissal::Cancelled && is_remembered(context, message.body()) {
-            rows.extend(StoredJob::from(message).started());
+            rows.extend(StoredJob::from(message).started(Way::InLine));
         } else {
             self.removed.push(message.id());
         }

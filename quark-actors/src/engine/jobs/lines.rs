@@ -12,7 +12,7 @@ use crate::engine::wakeup::{Receivers, Wake, Wakeup};
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
 use crate::persist::{JobPages, StoreLink};
-use crate::rules::jobs::{Change, Command, JobId, Line, Skipped, StoredJob};
+use crate::rules::jobs::{Change, Command, JobId, Line, Skipped, StoredJob, Way};
 use crate::rules::runs::QueuedMessage;
 use crate::storage::ActorKey;
 use crate::storage::jobs::{JobQuery, JobRow, Stage};
@@ -238,7 +238,7 @@ pub(crate) async fn plan_start(
         take_in(link, job.actor(), wake).await?;
     } else if job.predecessor().is_some() {
         // The verdict of its predecessor could have the start refused, and only a start that may meet other jobs is planned again.
-        return Ok((job.started_as_arrival(), job.id().clone()));
+        return Ok((job.started(Way::Arrival).into(), job.id().clone()));
     } else if job.may_meet_arrivals() {
         let delayed = JobQuery::OfActor(job.actor().clone(), Stage::Delayed);
         match link.find_jobs(delayed, None, MANY_DELAYED).await?.len() {

@@ -10,7 +10,7 @@ use crate::engine::wakeup::Wake;
 use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
-use crate::rules::jobs::StoredJob;
+use crate::rules::jobs::{StoredJob, Way};
 use crate::rules::runs::QueuedMessage;
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
@@ -47,7 +47,8 @@ pub(crate) async fn arrange(
         } else if must_wait.is_none() {
             must_wait = Some(context.link()?.first_message(actor.clone(), own.clone()).await?.is_some());
         }
-        rows.extend(if must_wait == Some(true) { vec![change] } else { StoredJob::from(&message).started() });
+        let started = || StoredJob::from(&message).started(Way::InLine);
+        rows.extend(if must_wait == Some(true) { vec![change] } else { started() });
     }
     Ok(())
 }

@@ -6,12 +6,11 @@
 //! 3. **A start with a key has a commit of its own.** It waits for an open transaction that has the same key.
 //! 4. **It reads its key only if that commit is refused**, or if the key is known to be in use.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use prost::Message as _;
 use quark_core::host::CallKey;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::time::{Instant, sleep};
@@ -22,11 +21,12 @@ use crate::engine::wakeup::{Wake, Wakeup};
 use crate::persist::rows::Rows;
 use crate::persist::settings::OperationOptions;
 use crate::persist::{Decision, StoreLink};
-use crate::rules::jobs::{Among, JobId, KeyedStart, Start, StoredJob};
+use crate::rules::jobs::migration::derived_id;
+use crate::rules::jobs::{JobId, KeyedStart, Start, StoredJob, Way};
 use crate::storage::ActorKey;
-use crate::storage::commit::{Outcome, RowChange};
+use crate::storage::commit::Outcome;
 use crate::storage::new_starts::NewStarts;
-use crate::storage::queues::{MessageId, Queue, StoredMessage};
+use crate::storage::queues::{MessageId, Queue};
 use crate::values::letter::Body;
 use crate::values::start_options::IfExists;
 
@@ -116,9 +116,10 @@ impl<'a> StartWriter<'a> {
             && self.link.transactions().is_some()
             && starts.iter().all(|start| start.trace() == first.trace());
         if fits_function {
-            link.start_tasks(for_function(starts, Among::Others), now).await?;
+            link.start_tasks(for_function(starts, Way::Together), now).await?;
         } else {
-            let rows = Rows::from(Vec::from_iter(starts.iter().flat_map(|start| unseen(start, now))));
+            let added = starts.iter().map(|&start| start.clone().added(Way::Together, now));
+            let rows = Rows::from(Vec::from_iter(added));
             if are_tasks {
                 link.commit_rows(first.actor().clone(), rows).await?;
             } else {
@@ -127,10 +128,9 @@ impl<'a> StartWriter<'a> {
         }
         if are_tasks {
             // A worker looks at all tasks of a name in a partition.
-            let lines = starts.iter().map(|start| start.actor());
-            let by_partition: BTreeMap<_, _> =
-                lines.map(|line| ((&line.actor_type, line.partition()), line)).collect();
-            by_partition.into_values().for_each(|line| (self.wake)(line.clone(), Wakeup::Ready));
+            let (lines, mut woken) = (starts.iter().map(|start| start.actor()), BTreeSet::new());
+            let firsts = lines.filter(|line| woken.insert((line.partition(), &line.actor_type)));
+            firsts.for_each(|line| (self.wake)(line.clone(), Wakeup::Ready));
         }
         // No silo may be there to take in the arrivals of a transaction, and operators should see what they have come to.
         let is_arrival =
@@ -213,8 +213,7 @@ impl<'a> StartWriter<'a> {
         let id = if keeps_id { start.id().clone() } else { JobId::new(to.clone(), MessageId::random()) };
         let (own, body) = (id.message(), Body { key: keyed.held_by(&id), ..start.body().clone() });
         let (work, runs): (Rows, _) = if start.is_job() != Some(true) {
-            let message = StoredMessage::with_id(id.message(), Queue::OUTSIDE, body.encode_to_vec().into());
-            (vec![RowChange::Append { to: to.clone(), queue: Queue::OUTSIDE, message }].into(), id)
+            (vec![Start::posted(&body, to.clone(), own, Queue::OUTSIDE)].into(), id)
         } else {
             let job = StoredJob::new(id, Queue::OUTSIDE, link.now().await?.shown, body);
             if let Some(OwnType { options, offer, .. }) = self.own_type
@@ -249,21 +248,10 @@ impl<'a> StartWriter<'a> {
 }
 
 /// Returns starts for one call of the function of PostgreSQL. They have the trace of the first.
-pub(crate) fn for_function(starts: &[&Start], among: Among) -> NewStarts {
+pub(crate) fn for_function(starts: &[&Start], way: Way) -> NewStarts {
+    let job_of_key = |start: &Start| derived_id(start.actor(), start.body(), start.key());
     NewStarts {
         trace: starts.first().map(|first| first.trace().map(String::from)).unwrap_or_default(),
-        starts: starts.iter().map(|start| start.for_function(among)).collect(),
-    }
-}
-
-/// Returns the rows of a start that does not look at its line.
-fn unseen(start: &Start, now: SystemTime) -> Vec<RowChange> {
-    let (id, body) = (start.id(), start.body());
-    match start.is_job() {
-        Some(true) if !start.has_chosen_id() && body.has_delay() => {
-            StoredJob::new(id.clone(), Queue::OUTSIDE, now, body.clone()).started()
-        }
-        Some(true) => vec![body.requested(id, Queue::OUTSIDE)],
-        _ => vec![body.posted(id.actor().clone(), id.message(), Queue::OUTSIDE)],
+        starts: starts.iter().map(|start| start.for_function(way, job_of_key(start))).collect(),
     }
 }

@@ -120,7 +120,7 @@ pub(crate) async fn take_in(
             &format!("is no job of {}; call it, or enqueue it", to.actor_type),
         ));
     }
-    let start = Start::of_sealed(letter, Some(key), MessageId::random()).with_kind(is_job);
+    let start = Start::of_sealed(letter, Some(key), MessageId::random(), is_job);
     let job = writer.store(&start, request.time_left(), KeyWas::Unknown).await?;
     Ok(job.filter(|_| is_tracked).map(|job| job.to_string().into()).unwrap_or_default())
 }

@@ -20,6 +20,7 @@ use crate::storage::jobs::{JobChange, JobId, JobRow, JobStatus, Stage};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{from_millis, to_millis, whole_millis};
 use crate::values::letter::Body;
+use crate::values::start::Way;
 use crate::values::start_options::IfExists;
 
 /// The time after which a job that is kept for another is looked at again: at least, and at most if that has no end yet.
@@ -246,7 +247,7 @@ fn run_again(job: &StoredJob, entries: Option<&Entries>, now: SystemTime) -> Row
     let new = StoredJob::new(JobId::new(job.actor().clone(), id), sender, now, body);
     let mut rows =
         job.replaced(&JobProgress { run_again_as: new.id().to_string(), ..job.progress().dismissed(now) });
-    rows.extend(new.started());
+    rows.push(new.added(Way::InLine));
     if let Some(entries) = entries {
         rows.extend(entries.signals().all().map(|signal| new.journal().signalled(signal)));
     }

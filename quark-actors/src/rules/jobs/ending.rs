@@ -30,6 +30,7 @@ use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::values::job_policy::Retention;
 use crate::values::letter::{Body, MAX_FAILURE, StartKey, StoredError, without_middle};
 use crate::values::refusal::is_refusal;
+use crate::values::start::Start;
 use crate::values::start_options::{TASK_METHOD, Terms, id_made_of};
 use crate::values::step_failed::{JobError, StepFailed, logged_text};
 use crate::values::typed_calls::JSON;
@@ -67,11 +68,8 @@ pub(crate) fn undos_for_one_commit<'a>(
     let (mut changes, mut bytes) = (Vec::new(), 0);
     for (step, undo) in outcomes.filter_map(|entry| Some((entry.path(), entry.undo()?))).take(UNDOS.0) {
         // The id is its operation id, which must be the same if the job ends again in a store that was restored.
-        changes.push(undo.body.posted(
-            undo.to(),
-            job.journal().id_of("undo", &step),
-            Queue::undos(job.id().message()),
-        ));
+        let id = job.journal().id_of("undo", &step);
+        changes.push(Start::posted(&undo.body, undo.to(), id, Queue::undos(job.id().message())));
         bytes += undo.body.arguments.len();
         if bytes > UNDOS.1 {
             break;
@@ -412,11 +410,12 @@ impl JobEnd<'_> {
             terms: Some(Box::new(terms)),
             ..self.job.body().in_same_trace()
         };
-        Some(body.posted(ActorKey::new(task.clone(), id_made_of(id)), id, Queue::of(self.job.actor())))
+        let to = ActorKey::new(task.clone(), id_made_of(id));
+        Some(Start::posted(&body, to, id, Queue::of(self.job.actor())))
     }
 
     /// The messages of an ending have a queue of their own, so that they keep their order, and outlive a deletion.
     fn message(&self, to: ActorKey, id: MessageId, body: &Body) -> RowChange {
-        body.posted(to, id, Queue::undos(self.job.id().message()))
+        Start::posted(body, to, id, Queue::undos(self.job.id().message()))
     }
 }

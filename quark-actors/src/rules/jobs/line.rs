@@ -30,10 +30,11 @@ use super::stored::{Phase, StoredJob};
 use super::verdicts;
 use crate::persist::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStart, JobStatus, NewJob};
+use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStart, JobStatus};
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{NEVER, from_millis, to_millis};
 use crate::values::letter::Body;
+use crate::values::start::Way;
 use crate::values::start_options::IfExists;
 use crate::values::typed_calls::JSON;
 
@@ -65,9 +66,13 @@ pub(super) fn alias_rows(id: &JobId, start: &Body, job: &JobId, now: SystemTime)
     if start.is_task() {
         body.terms.get_or_insert_default().is_task = true;
     }
-    let alias = StoredJob::new(id.clone(), Queue::OUTSIDE, now, body);
-    let ended = alias.with(alias_of(job, now, ALIAS_LIFETIME), new_version(), Bytes::new());
-    vec![RowChange::job(id, JobChange::Start(alias.new_job())), ended.written()]
+    aliased(&StoredJob::new(id.clone(), Queue::OUTSIDE, now, body), job, now).into()
+}
+
+/// Returns the changes that add a new job as an alias of another.
+fn aliased(new: &StoredJob, job: &JobId, now: SystemTime) -> [RowChange; 2] {
+    let ended = new.with(alias_of(job, now, ALIAS_LIFETIME), new_version(), Bytes::new());
+    [new.added(Way::InLine), ended.written()]
 }
 
 pub(crate) struct Line {
@@ -189,11 +194,9 @@ impl Line {
             return job.id().clone();
         };
         if is_known {
-            let alias = NewJob { arguments: Bytes::new(), ..job.new_job() };
-            self.rows.push(RowChange::job(job.id(), JobChange::Start(alias)));
-            self.rows.push(
-                job.with(alias_of(&other, self.now, ALIAS_LIFETIME), new_version(), Bytes::new()).written(),
-            );
+            let (start, body) = (&job.row().start, Body { arguments: Bytes::new(), ..job.body().clone() });
+            let alias = StoredJob::new(job.id().clone(), start.sender.clone(), start.sent, body);
+            self.rows.extend(aliased(&alias, &other, self.now));
         }
         other
     }

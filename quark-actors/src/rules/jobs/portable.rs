@@ -11,10 +11,11 @@ use super::stored::StoredJob;
 use crate::persist::rows::Rows;
 use crate::rules::workflows::{Entries, Entry, EntryKind, JournalRows};
 use crate::storage::commit::RowChange;
-use crate::storage::jobs::{JobChange, JobId, JobStatus, NewJob, StoredEntry};
+use crate::storage::jobs::{JobChange, JobId, JobStatus, StoredEntry};
 use crate::storage::queues::Queue;
-use crate::storage::{NEVER, from_millis, to_millis};
+use crate::storage::{from_millis, to_millis};
 use crate::values::letter::Body;
+use crate::values::start::Way;
 
 /// The most entries in one commit, and the size after which it takes no further one.
 const PART: (usize, usize) = (1_000, 2 << 20);
@@ -118,14 +119,12 @@ impl PortableJob {
         last.extend(key);
         last.extend((whole.expiry() != job.expiry()).then(|| whole.expiry_indexed()));
         if parts.len() == 1 {
-            let start = RowChange::job(id, JobChange::Start(job.new_job()));
+            let start = job.added(Way::InLine);
             return vec![Rows::new(vec![job.is_absent()], [vec![start], parts.remove(0), last].concat())];
         }
         let progress = JobProgress { is_incomplete: true, was_claimed: true, ..JobProgress::default() };
         let incomplete = job.with(progress, INCOMPLETE, Bytes::new());
-        let start =
-            RowChange::job(id, JobChange::Start(NewJob { delayed_until: Some(*NEVER), ..job.new_job() }));
-        let first = Rows::new(vec![job.is_absent()], vec![start, incomplete.written()]);
+        let first = Rows::new(vec![job.is_absent()], vec![job.added(Way::Incomplete), incomplete.written()]);
         [first]
             .into_iter()
             .chain(parts.into_iter().chain([last]).map(|changes| incomplete.rows(changes)))

@@ -15,7 +15,6 @@ use quark_core::{Delivered, Error, ErrorKind, Result};
 
 use super::first_start::{FirstStart, json_digest};
 use super::line::alias_rows;
-use super::start::Start;
 use crate::persist::Moment;
 use crate::persist::rows::Rows;
 use crate::persist::settings::OperationOptions;
@@ -24,6 +23,7 @@ use crate::storage::commit::Condition;
 use crate::storage::jobs::{JobCondition, JobId};
 use crate::storage::queues::StoredKey;
 use crate::values::letter::{Body, StartKey};
+use crate::values::start::Start;
 
 /// One attempt at a start with a key.
 pub(crate) struct KeyedStart<'a> {

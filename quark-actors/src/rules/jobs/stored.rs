@@ -19,13 +19,12 @@ use crate::rules::runs::history::History;
 use crate::rules::runs::run::Ending;
 use crate::rules::workflows::{Dismissal, Entries, Entry, JournalRows, News, Rest, StepPath};
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::jobs::{
-    JobChange, JobCondition, JobId, JobRow, JobState, JobStatus, NewJob, Stage, WholeJob,
-};
+use crate::storage::jobs::{JobChange, JobCondition, JobId, JobRow, JobStatus, Stage, WholeJob};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::values::job_policy::JobPolicy;
 use crate::values::letter::{Body, Parent, StartKey};
+use crate::values::start::{Start, Way};
 use crate::values::start_options::IfExists;
 use crate::values::step_failed::JobError;
 
@@ -68,13 +67,7 @@ pub(crate) struct StoredJob {
 impl StoredJob {
     /// Returns a job that is yet to be [started](Self::started). Without a delay, the epoch as `sent` stands for the time of that commit.
     pub(crate) fn new(id: JobId, sender: Queue, sent: SystemTime, body: Body) -> Self {
-        let start = body.start(sender, sent);
-        let mut state = JobState::default();
-        let delay = body.delay_from(sent);
-        if !delay.is_zero() {
-            (state.is_delayed, state.wakes) = (true, Some((sent + delay).min(*NEVER)));
-        }
-        let row = JobRow { id, start, state, number: 0, is_first: true, news: 0, verdict: None };
+        let (row, body) = Start::of_job(id, sender, body).into_row(Way::InLine, sent);
         let progress = JobProgress::of(&row.state).into();
         Self { progress, row: row.into(), body: body.into(), result: Bytes::new(), read_up_to: None }
     }
@@ -341,61 +334,55 @@ impl StoredJob {
 
     // ---- The start -----------------------------------------------------------------------------------------------
 
-    /// Returns the changes that add it behind the other jobs of its actor, unless it is there.
-    pub(crate) fn started(&self) -> Vec<RowChange> {
-        let start = RowChange::job(self.id(), JobChange::Start(self.new_job()));
-        [start].into_iter().chain(self.key().map(|key| RowChange::Key(key.held()))).collect()
+    /// Returns the change that adds its row, unless that is there.
+    pub(super) fn added(&self, way: Way) -> RowChange {
+        let start = &self.row.start;
+        Start::of_job(self.id().clone(), start.sender.clone(), self.body().clone()).added(way, start.sent)
     }
 
-    /// The same with its expiry and its predecessor in its row, where later starts of its id see those. The job must then be absent.
+    /// Returns that with the change that holds its key.
+    pub(crate) fn started(&self, way: Way) -> Vec<RowChange> {
+        [self.added(way)].into_iter().chain(self.key().map(|key| RowChange::Key(key.held()))).collect()
+    }
+
+    /// The same with another progress. The job must be absent.
+    fn started_as(&self, progress: &JobProgress) -> Rows {
+        let mut rows = Rows::new(vec![self.is_absent()], self.started(Way::InLine));
+        rows.push(self.update(progress, new_version()));
+        rows
+    }
+
+    /// The same with its expiry and its predecessor in its row, where later starts of its id see those.
     pub(super) fn started_in_line(&self, first_of_loop: String) -> Rows {
         let expires = self.expiry().filter(|_| self.may_meet_arrivals());
         let predecessor = self.predecessor_of_start().to_owned();
         if expires.is_none() && predecessor.is_empty() {
-            return self.started().into();
+            return self.started(Way::InLine).into();
         }
-        let mut rows = Rows::new(vec![self.is_absent()], self.started());
-        rows.push(self.update(
-            &JobProgress { expires, predecessor, first_of_loop, ..self.progress().clone() },
-            new_version(),
-        ));
-        rows
+        self.started_as(&JobProgress { expires, predecessor, first_of_loop, ..self.progress().clone() })
     }
 
-    /// The same for an arrival, whose admission applies its terms. The store refuses no such start.
-    pub(crate) fn started_as_arrival(&self) -> Rows {
-        let arrival = JobProgress { is_delayed: true, wakes: Some(0), ..self.progress().clone() };
-        self.with(arrival, 0, Bytes::new()).started().into()
-    }
-
-    /// The same for a job that has had attempts as a message, and must be absent.
+    /// The same for a job that has had attempts as a message.
     pub(crate) fn started_with(&self, history: &History) -> Rows {
-        let mut rows = Rows::new(vec![self.is_absent()], self.started());
-        rows.push(self.update(&self.progress.due(JobStatus::Queued, history), new_version()));
-        rows
+        self.started_as(&self.progress.due(JobStatus::Queued, history))
     }
 
     /// The same for a job that meets no other, if the arrivals of its line have not been admitted.
     pub(crate) fn started_unseen(&self) -> Rows {
         if !self.progress.is_delayed {
-            return self.started_as_arrival();
+            return self.started(Way::Arrival).into();
         }
-        let mut rows = Rows::new(vec![self.is_absent()], self.started());
-        let progress =
-            JobProgress { has_passed_arrivals: true, expires: self.expiry(), ..self.progress().clone() };
-        rows.push(self.update(&progress, new_version()));
-        rows
+        self.started_as(&JobProgress {
+            has_passed_arrivals: true,
+            expires: self.expiry(),
+            ..self.progress().clone()
+        })
     }
 
     /// The same for a job that is [claimed](Self::claimed). Behind other jobs it is as if it had never been.
     pub(crate) fn started_with_claim(&self) -> Vec<RowChange> {
-        let mut changes = self.started();
-        changes.push(RowChange::job(self.id(), JobChange::UpdateIfFirst(self.row.state.clone())));
-        changes
-    }
-
-    pub(super) fn new_job(&self) -> NewJob {
-        self.body.new_job(self.row.start.clone(), self.row.state.wakes.filter(|_| self.row.state.is_delayed))
+        let claim = RowChange::job(self.id(), JobChange::UpdateIfFirst(self.row.state.clone()));
+        self.started(Way::InLine).into_iter().chain([claim]).collect()
     }
 
     pub(super) fn is_absent(&self) -> Condition {

@@ -16,6 +16,7 @@ use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis};
 use crate::values::forcing::forced_arguments;
 use crate::values::letter::{Body, MAX_FAILURE, StoredError, without_middle};
+use crate::values::start::Start;
 
 /// The longest pause of a stored message whose history lacks `paused_at`.
 const UNDATED_PAUSE: Duration = Duration::from_secs(60);
@@ -175,7 +176,7 @@ pub(in crate::rules) fn on_error(body: &Body, error: &Error) -> Option<RowChange
     let instead = body.on_error.as_ref()?;
     let body = Body { cause: Some(StoredError::from(error)), ..*instead.body.clone() };
     // It is in no order with other messages, and must not wait behind one that fails.
-    Some(body.posted(instead.to(), MessageId::random(), Queue::OUTSIDE))
+    Some(Start::posted(&body, instead.to(), MessageId::random(), Queue::OUTSIDE))
 }
 
 /// Returns the change that keeps a message or a job for an operator.

@@ -4,12 +4,13 @@ use std::time::SystemTime;
 
 use quark_core::postgres::{Parameter, Records};
 
-use crate::storage::jobs::Expiry;
+use crate::storage::jobs::{Expiry, JobStart};
 use crate::storage::new_starts::NewStart;
 use crate::storage::to_millis;
 
 fn with_fields<T>(start: &NewStart, take: impl FnOnce(&[&dyn Parameter]) -> T) -> T {
     let (actor, job_of_key) = (start.id.actor(), start.job_of_key.map(|job| job.0.to_be_bytes()));
+    let JobStart { is_task, method, encoding, priority, queue, fairness_key, .. } = &start.start;
     let (expires_after, expires_at) = match start.expiry {
         Some(Expiry::At(time)) => (None, Some(to_millis(time))),
         Some(expiry @ Expiry::AfterDue(due, after)) => {
@@ -21,18 +22,18 @@ fn with_fields<T>(start: &NewStart, take: impl FnOnce(&[&dyn Parameter]) -> T) -
         &&start.id.message().0.to_be_bytes()[..],
         &actor.actor_type.as_str(),
         &start.has_chosen_id.then_some(actor.actor_id.as_str()),
-        &start.method.is_none(),
-        &start.method.as_ref().map(|(method, _)| method.as_str()),
-        &start.method.as_ref().map(|(_, encoding)| encoding.as_str()),
+        is_task,
+        &(!is_task).then_some(method.as_str()),
+        &(!is_task).then_some(encoding.as_str()),
         &start.is_tracked,
         &start.key.as_deref(),
         &job_of_key.as_ref().map(|job| &job[..]),
-        &i32::from(start.priority),
+        &i32::from(*priority),
         &(start.delay.as_millis() as i64),
         &start.delay_until.map(to_millis),
         &start.needs_admission,
-        &start.queue.as_str(),
-        &start.fairness_key.as_str(),
+        &queue.as_str(),
+        &fairness_key.as_str(),
         &&start.arguments[..],
         &start.terms.as_deref(),
         &i32::from(actor.partition()),

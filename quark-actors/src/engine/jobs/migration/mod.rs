@@ -203,7 +203,7 @@ async fn convert_jobs(link: &StoreLink, jobs: Vec<StoredJob>, now: SystemTime) -
         }
         if let Some(key) = convert_body(id, &mut body, job.progress().next_run(), now) {
             held.push(key);
-            let body = body.new_job(job.row().start.clone(), None).body;
+            let body = body.clone().into_stored();
             bodies.push(NewBody { actor: id.actor().clone(), queue: None, id: id.message(), body });
         }
         has_job_as_key |= body.is_own_key();

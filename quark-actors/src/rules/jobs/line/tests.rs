@@ -45,10 +45,11 @@ fn job(id: MessageId, sent: SystemTime, body: Body) -> StoredJob {
 
 /// Returns a job as a store has it under this number, after a change of its row.
 fn stored(job: &StoredJob, number: u64, change: impl FnOnce(&mut JobProgress, &mut JobRow)) -> StoredJob {
-    let (mut progress, mut row, new) = (job.progress().clone(), job.row().clone(), job.new_job());
+    let (mut progress, mut row, body) = (job.progress().clone(), job.row().clone(), job.body().clone());
     change(&mut progress, &mut row);
     (row.number, row.state) = (number, progress.state(7));
-    StoredJob::of(WholeJob { row, arguments: new.arguments, body: new.body, result: Bytes::new() })
+    let (arguments, body) = (body.arguments.clone(), body.into_stored());
+    StoredJob::of(WholeJob { row, arguments, body, result: Bytes::new() })
 }
 
 fn arrive(progress: &mut JobProgress, _: &mut JobRow) {
