@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 use quark_actors::jobs::{self, JobId};
 use quark_actors::storage;
 use quark_core::host::RequestScope;
@@ -13,7 +14,7 @@ use crate::actors::jobs::{Jobs, ask};
 use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::bridge::asyncio_bridge::Bridge;
-use crate::values::operations::{self, LetterFields};
+use crate::values::operations::{self, LetterFields, Letters};
 use crate::values::times::{self, Given};
 
 /// The starts of one call.
@@ -21,7 +22,7 @@ use crate::values::times::{self, Given};
 pub(crate) struct Starts(Arc<jobs::Starts>);
 
 /// A letter, its key, and whether its sender gets a handle.
-type StartFields<'py> = (LetterFields<'py>, Option<Bound<'py, PyAny>>, bool);
+type StartFields<'py> = (Bound<'py, PyTuple>, Option<Bound<'py, PyAny>>, bool);
 
 fn single(
     (message, key, has_handle): StartFields<'_>,
@@ -29,7 +30,8 @@ fn single(
     context: Option<RequestScope>,
 ) -> PyResult<jobs::Starts> {
     jobs::Starts::renew_ids();
-    jobs::Starts::single(operations::letter(message, context)?, key_of(key)?, has_handle).or_raise(py)
+    jobs::Starts::single(operations::letter(message.extract()?, context)?, key_of(key)?, has_handle)
+        .or_raise(py)
 }
 
 fn key_of(key: Option<Bound<'_, PyAny>>) -> PyResult<Option<String>> {
@@ -50,7 +52,7 @@ pub(crate) fn id_before_commit(py: Python<'_>, start: StartFields<'_>) -> PyResu
 pub(crate) fn committed(py: Python<'_>, starts: Committed<'_>) -> PyResult<jobs::Starts> {
     let mut all = jobs::Starts::default();
     for ((message, key, has_handle), id) in starts {
-        let (letter, id) = (operations::letter(message, None)?, id.parse::<JobId>().or_raise(py)?);
+        let (letter, id) = (operations::letter(message.extract()?, None)?, id.parse::<JobId>().or_raise(py)?);
         all.add_committed(letter, key_of(key)?, &id, has_handle).or_raise(py)?;
     }
     Ok(all)
@@ -77,10 +79,14 @@ impl Starts {
             return Ok(Self(Arc::new(single(start, py, context)?)));
         }
         jobs::Starts::renew_ids();
-        let mut all = jobs::Starts::default();
+        let (mut all, mut letters) = (jobs::Starts::default(), Letters::default());
         for ((message, key, _), id) in starts {
             let id = id.map(|id| id.parse::<JobId>()).transpose().or_raise(py)?;
-            all.add(operations::letter(message, context.take())?, key_of(key)?, id.as_ref()).or_raise(py)?;
+            let letter = match context.take() {
+                None => letters.next(message)?,
+                context => operations::letter(message.extract()?, context)?,
+            };
+            all.add(letter, key_of(key)?, id.as_ref()).or_raise(py)?;
         }
         Ok(Self(Arc::new(all)))
     }

@@ -64,6 +64,28 @@ pub(crate) fn letter(
     terms.iter().try_fold(letter, |letter, terms| Ok(letter.options(&terms.options()?)))
 }
 
+/// Converts the letters of a list. Most differ from the one before them only in their arguments, and are copies of that.
+#[derive(Default)]
+pub(crate) struct Letters<'py>(Option<(Bound<'py, PyTuple>, Letter)>);
+
+impl<'py> Letters<'py> {
+    /// Same as [`letter`] without a context.
+    pub(crate) fn next(&mut self, fields: Bound<'py, PyTuple>) -> PyResult<Letter> {
+        const PAYLOAD: usize = 3;
+        let is_alike = |last: &Bound<'py, PyTuple>| {
+            let mut pairs = last.iter_borrowed().zip(fields.iter_borrowed()).enumerate();
+            last.len() == fields.len()
+                && pairs.all(|(position, (old, new))| position == PAYLOAD || old.is(&*new))
+        };
+        if let Some((_, last)) = self.0.as_ref().filter(|(last, _)| is_alike(last)) {
+            let payload = args::payload("payload", &fields.get_item(PAYLOAD)?)?;
+            return Ok(last.clone().arguments(buffer::unshared(payload)));
+        }
+        let new = letter(fields.extract()?, None)?;
+        Ok(self.0.insert((fields, new)).1.clone())
+    }
+}
+
 /// Creates a call with the given key, or else with one that Quark makes.
 pub(crate) fn keyed_call(caller: &Caller, envelope: Envelope, key: Option<String>) -> Call {
     let call = caller

@@ -131,26 +131,25 @@ def _own_target(actor: Any, function: Any) -> Target:
 
 
 def letter_for(target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> Letter:
-    payload = target.encode(values, names)
-    if target.method is not None:
-        _check(target.method, payload, target)
-    limit = configuration.max_payload() if isinstance(target.caller, Unconnected) else None
-    return Letter(target.actor_type, target.actor_id, target.name, payload, None, None, None, target.encoding, target.terms, limit)
+    """Raises now what the receiver would report later, to nobody who waits."""
+    caller, actor_type, actor_id, name, encoding, encode, method, _, _, terms = target
+    payload = encode(values, names)
+    if method is not None:
+        if not method.is_job:
+            check_takes_messages(method)
+        try:
+            method.arguments(payload)
+        except ArgumentsError as error:  # Converted, or the running method's own arguments would be blamed.
+            raise InvalidArgumentError(error.message + (_hint_of_option(method, payload) if target.is_task else "")) from None
+    limit = configuration.max_payload() if isinstance(caller, Unconnected) else None
+    # This takes half the time of the constructor.
+    return tuple.__new__(Letter, (actor_type, actor_id, name, payload, None, None, None, encoding, terms, limit))
 
 
 def check_takes_messages(method: Method) -> None:
     if method.is_interleaved and not method.is_job:
         what = "yields" if method.has_parts else "is interleaved"
         raise InvalidArgumentError(f"method={method.full_name!r}: {what}, so it takes no message; make it a turn or a job")
-
-
-def _check(method: Method, payload: bytes, target: Target) -> None:
-    """Raises now what the receiver would report later, to nobody who waits."""
-    check_takes_messages(method)
-    try:
-        method.arguments(payload)
-    except ArgumentsError as error:  # Converted, or the running method's own arguments would be blamed.
-        raise InvalidArgumentError(error.message + (_hint_of_option(method, payload) if target.is_task else "")) from None
 
 
 def _hint_of_option(method: Method, payload: bytes) -> str:

@@ -115,8 +115,7 @@ def defaults() -> Mapping[str, Any]:
 
 
 def max_payload() -> Optional[int]:
-    found: Optional[int] = _first("max_payload")
-    return found
+    return _configured.max_payload or of_framework().max_payload
 
 
 def arounds_of_silo(own: Any) -> list[Any]:
@@ -187,12 +186,12 @@ def if_named(cluster: str) -> Optional[str]:
 
 
 def has_context() -> bool:
-    return _first("context") is not None
+    return _configured.context is not None or of_framework().context is not None
 
 
 def context() -> dict[str, str]:
     """Returns what the function of the settings adds to the context of a start."""
-    if (function := imported("context", _first("context"))) is None:
+    if not has_context() or (function := imported("context", _first("context"))) is None:
         return {}
     returned = function()
     if not isinstance(returned, Mapping):

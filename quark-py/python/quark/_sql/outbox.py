@@ -8,6 +8,7 @@ from typing import Any, Callable, Optional
 
 from .. import _quark
 from .._actors import messages
+from .._actors.messages import Letter
 from .._workflows.jobs import check_is_job
 from .._actors.proxies import Unconnected, target_of
 from .._workflows.step_levels import admit_request, running_job, running_task
@@ -19,11 +20,14 @@ from .statements import Execute, Statement, explain
 
 _START = "SELECT quark.start_prepared({}, CAST(CAST({} AS text) AS quark.new_start[]), {}, {}, {}, {}, {})"
 
+#: A start as the core takes it: its letter, its key, and whether its sender gets a handle.
+Fields = tuple[Letter, Optional[str], bool]
+
 
 class Message:
     """A message or a job, checked and ready to be sent. With `has_handle`, sending it returns the id of the job."""
 
-    def __init__(self, letter: messages.Letter, key: Optional[str], *, has_handle: bool, cluster: Optional[str] = None) -> None:
+    def __init__(self, letter: Letter, key: Optional[str], *, has_handle: bool, cluster: Optional[str] = None) -> None:
         self.letter, self._key, self._has_handle, self._cluster = letter, key, has_handle, cluster
         self._job_id: Optional[str] = None
         if self._key is not None:
@@ -91,7 +95,7 @@ class Message:
         """`cluster` counts if neither the reference nor the running code names one."""
         return self._cluster or running_cluster() or cluster or configuration.cluster()
 
-    def fields(self, letter: Optional[messages.Letter] = None) -> tuple[messages.Letter, Optional[str], bool]:
+    def fields(self, letter: Optional[Letter] = None) -> Fields:
         """Returns it as the core takes it. `letter` is its own with a span."""
         return letter or self.letter, self._key, self._has_handle
 
@@ -131,40 +135,71 @@ class Message:
 class Batch:
     """The starts of one call. It is sent like one :class:`Message`, and gives the ids of all jobs."""
 
-    def __init__(self, starts: list[Message], ids: Sequence[Optional[str]], *, is_list: bool = True) -> None:
+    def __init__(
+        self, starts: list[Fields], ids: Sequence[Optional[str]], messages: Optional[list[Message]] = None, *, is_list: bool = True
+    ) -> None:
         """`ids` are those that the jobs have had in an attempt that has failed. The errors of a list name a position."""
-        self.messages, self._is_list = starts, is_list
+        self._starts, self._is_list = starts, is_list
         #: The same, including this attempt.
         self.ids = ids
+        #: None while no start needs more than its fields.
+        self._messages = messages
+
+    @classmethod
+    def of(cls, messages: list[Message], ids: Sequence[Optional[str]], *, is_list: bool = True) -> "Batch":
+        return cls([message.fields() for message in messages], ids, messages, is_list=is_list)
 
     @classmethod
     def of_one(cls, message: Message) -> "Batch":
-        return cls([message], [None], is_list=False)
+        return cls.of([message], [None], is_list=False)
+
+    @classmethod
+    def of_tasks(cls, starts: list[Fields], ids: Sequence[Optional[str]]) -> "Batch":
+        """Takes starts with handles. A :class:`Message` adds something only to one with a key, and within a job."""
+        batch = cls(starts, ids)
+        return cls.of(batch.messages, ids) if batch.has_keys() or running_job() is not None else batch
+
+    @property
+    def messages(self) -> list[Message]:
+        if self._messages is None:
+            self._messages = [self.message(position) for position in range(len(self._starts))]
+        return self._messages
+
+    def message(self, position: int) -> Message:
+        if self._messages is not None:
+            return self._messages[position]
+        letter, key, has_handle = self._starts[position]
+        return Message(letter, key, has_handle=has_handle)
+
+    @property
+    def _first_letter(self) -> Letter:
+        return self._starts[0][0]
 
     def check(self) -> None:
         """Raises the error of the first bad start. It precedes the sending of the messages one by one."""
-        if self.messages:
-            self._native(self.messages[0].letter)
+        if self._starts:
+            self._native(self._first_letter)
 
     def has_keys(self) -> bool:
-        return any(message.key is not None for message in self.messages)
+        return any([key is not None for _, key, _ in self._starts])
 
     def look_up(self, jobs: Callable[[], _quark.Jobs]) -> None:
         """Same as :meth:`check` before a commit on another database. For keys it asks the store, and blocks."""
         if not self.has_keys():
             return self.check()
-        native = self._native(self.messages[0].letter)
+        native = self._native(self._first_letter)
         # The transaction must not depend on the store. If that is away, the ids become aliases.
         with contextlib.suppress(StorageUnavailableError):
             for message, job in zip(self.messages, native.look_up(jobs())):
                 message.give_out(job)
 
     def one_of_each_task(self) -> list[Message]:
-        return list({message.letter.actor_type: message for message in self.messages}.values())
+        positions = {letter.actor_type: position for position, (letter, _, _) in enumerate(self._starts)}
+        return [self.message(position) for position in positions.values()]
 
     def store(self, bridge: Optional[_quark.Bridge], jobs: _quark.Jobs) -> Any:
         """Needs no transaction, but at least one start. Its answer is for :meth:`stored_as`."""
-        with messages.sending(self.messages[0].letter) as first:
+        with messages.sending(self._first_letter) as first:
             return self._attempt(first).store(bridge, jobs, _scope())
 
     def send(self, execute: Execute) -> list[str]:
@@ -180,9 +215,9 @@ class Batch:
         return [await message.send_async(execute) for message in self.messages]
 
     def send_in_sql(self, execute: Execute, cluster: Optional[str]) -> list[str]:
-        if not self.messages:
+        if not self._starts:
             return []
-        with messages.sending(self.messages[0].letter) as first:
+        with messages.sending(self._first_letter) as first:
             dialog, answer = self._dialog(self._attempt(first), cluster), None
             try:
                 while isinstance(step := dialog.send(answer), Statement):
@@ -193,9 +228,9 @@ class Batch:
         return self.stored_as(step)
 
     async def send_in_sql_async(self, execute: Execute) -> list[str]:
-        if not self.messages:
+        if not self._starts:
             return []
-        with messages.sending(self.messages[0].letter) as first:
+        with messages.sending(self._first_letter) as first:
             dialog, answer = self._dialog(self._attempt(first), None), None
             try:
                 while isinstance(step := dialog.send(answer), Statement):
@@ -207,33 +242,35 @@ class Batch:
 
     def stored_as(self, jobs: Sequence[Any]) -> list[str]:
         """Takes the ids that the store has given to the jobs."""
-        return [message.stored_as(job) for message, job in zip(self.messages, jobs)]
+        if self._messages is None:
+            return list(jobs)
+        return [message.stored_as(job) for message, job in zip(self._messages, jobs)]
 
-    def _attempt(self, first: messages.Letter) -> _quark.Starts:
+    def _attempt(self, first: Letter) -> _quark.Starts:
         """Begins an attempt to send them. All starts share the span of the first."""
         native = self._native(first)
         self.ids = native.ids()
         return native
 
-    def _native(self, first: messages.Letter) -> _quark.Starts:
-        starts = [self.messages[0].fields(first), *map(Message.fields, self.messages[1:])]
+    def _native(self, first: Letter) -> _quark.Starts:
+        starts = [(first, *self._starts[0][1:]), *self._starts[1:]]
         native: _quark.Starts = process.new_native(_quark.Starts, list(zip(starts, self.ids)), _scope(), self._is_list)
         return native
 
     def _dialog(self, native: _quark.Starts, cluster: Optional[str]) -> Generator[Any, Any, None]:
         """Yields each statement and takes its answer. At last it yields the ids of the jobs."""
-        name = self.messages[0].cluster_name(cluster)
+        name = self.message(0).cluster_name(cluster)
         jobs: list[str] = []
         for starts, trace, position in native.statements():
             # The answer has a line for each start with a key.
             answer = yield Statement(_START, (name, starts, *trace, self._max_payload(), position))
             jobs += answer.split("\n") if answer else []
         keyed = iter(jobs)
-        yield [job if one.key is None else next(keyed) for one, job in zip(self.messages, self.ids)]
+        yield [job if key is None else next(keyed) for (_, key, _), job in zip(self._starts, self.ids)]
 
     def _max_payload(self) -> Optional[int]:
         """Returns the highest limit that a start was prepared with; None for the default, which the core has checked."""
-        return max([message.letter.max_payload or 0 for message in self.messages]) or None
+        return max([letter.max_payload or 0 for letter, _, _ in self._starts]) or None
 
 
 def _scope() -> Any:

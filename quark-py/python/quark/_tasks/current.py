@@ -107,8 +107,9 @@ def running_context() -> dict[str, str]:
 
 def context_for_start(task: str, id: str, *, inherits: bool) -> dict[str, str]:
     """Returns what the settings and the running job add to the context of a start. A successor always `inherits`."""
-    if (view := _view_of_job()) is None:
-        origin = current.get()
+    if running.get() is None or (view := _view_of_job()) is None:
+        if (origin := current.get()) is None:
+            return configuration.context()
         is_marked = isinstance(origin, (_quark.Request, _quark.Scope)) and _quark.is_after_failure(origin)
         return {**configuration.context(), AFTER_FAILURE: "1"} if is_marked else configuration.context()
     inherited = dict(view.job.start_context)

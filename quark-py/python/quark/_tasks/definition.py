@@ -145,6 +145,10 @@ class Definition:
         method.check_types()
         return method
 
+    @cached_property
+    def result_type(self) -> Any:
+        return self.method.signature.return_annotation
+
     def _is_timeout_final(self, retry: Retry, limit: Optional[Seconds]) -> bool:
         """Asks the policy in advance, because code that is given up raises nothing. A start may set the limit too."""
         if limit is None:

@@ -15,7 +15,7 @@ from .._sql.outbox import Batch
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, asked
 from . import eager
-from .handles import BlockingJobHandle
+from .handles import BlockingJobHandle, TaskHandle
 from .prepared import PreparedStart
 
 _Result = TypeVar("_Result")
@@ -43,7 +43,7 @@ def start_many(starts: Iterable[PreparedStart[_Result]], /) -> list[BlockingJobH
             raise final(RuntimeError(f"quark.start_many() {problem}; use `await quark.astart_many(…)`"))
         else:
             ids = _noted(running, _through(running.open.framework, batch) or running.open.send(batch))
-    return [start._task._handle(location, id, is_awaited=False) for start, id in zip(listed, ids)]
+    return [BlockingJobHandle(handle) for handle in _handles(listed, ids, location, is_awaited=False)]
 
 
 async def astart_many(starts: Iterable[PreparedStart[_Result]], /) -> list[JobHandle[_Result]]:
@@ -58,13 +58,13 @@ async def astart_many(starts: Iterable[PreparedStart[_Result]], /) -> list[JobHa
             framework = stores.sender()
             sent = None if framework is None else await framework.send_many_async(batch)
             ids = sent or await _store(location, batch, is_awaited=True)
-    return [start._task._handle(location, id, is_awaited=True) for start, id in zip(listed, ids)]
+    return _handles(listed, ids, location, is_awaited=True)
 
 
 def for_connection(starts: Iterable[PreparedStart[object]]) -> Batch:
     """Returns the starts for a transaction that the application holds itself. If that fails, none is stored."""
     listed = _listed(starts)
-    return Batch([start._message() for start in listed], [None] * len(listed))
+    return Batch.of_tasks([start._fields for start in listed], [None] * len(listed))
 
 
 def _listed(starts: Iterable[PreparedStart[_Result]]) -> list[PreparedStart[_Result]]:
@@ -90,13 +90,14 @@ def _location(listed: list[PreparedStart[Any]]) -> stores.Location:
     """All tasks of a process have one store. The look for each name warns if its worker has another."""
     if turns.running_transaction() is None and not turns.is_left_over():
         messages.check_is_outside_of_turns("quark.start_many")
-    return {name: stores.location(name) for name in {start._task.name for start in listed}}.popitem()[1]
+    return {name: stores.location(name) for name in {start._definition.name for start in listed}}.popitem()[1]
 
 
 @contextlib.contextmanager
 def _attempt(listed: list[PreparedStart[Any]]) -> Iterator[Batch]:
     """After a failure, the starts keep the ids of their jobs for the next attempt."""
-    batch = Batch([start._message() for start in listed], [start._take_unconfirmed() for start in listed])
+    ids = [start._unconfirmed.pop(0) if start._unconfirmed else None for start in listed]
+    batch = Batch.of_tasks([start._fields for start in listed], ids)
     try:
         yield batch
     except BaseException:
@@ -108,6 +109,12 @@ def _attempt(listed: list[PreparedStart[Any]]) -> Iterator[Batch]:
 def _store(location: stores.Location, batch: Batch, is_awaited: bool) -> Any:
     stored = asked(is_awaited, functools.partial(batch.store, jobs=location.jobs()), batch.stored_as)
     return eager.after(location, is_awaited, stored, lambda ids: ids)
+
+
+def _handles(
+    listed: list[PreparedStart[Any]], ids: list[str], location: stores.Location, is_awaited: bool
+) -> list[Any]:
+    return [TaskHandle(id, location, start._definition.result_type, is_awaited) for start, id in zip(listed, ids)]
 
 
 def _through(framework: Optional[stores.Framework], batch: Batch) -> Optional[list[str]]:

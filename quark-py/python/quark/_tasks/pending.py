@@ -42,7 +42,7 @@ class Pending:
     def add(self, batch: Batch) -> list[Optional[str]]:
         """Returns the id of each job whose sender gets a handle."""
         if batch.has_keys() and stand_in.current() is None:
-            self._block(functools.partial(batch.look_up, _location(batch.messages[0]).jobs))
+            self._block(functools.partial(batch.look_up, _location(batch.message(0)).jobs))
         else:
             batch.check()
         return [self._add_message(message) for message in batch.messages]

@@ -1,7 +1,7 @@
 """A start of a task that is checked and encoded, to be stored with many others or as a schedule."""
 
 from datetime import tzinfo
-from typing import Any, Generic, Optional, TypeVar, Union
+from typing import Generic, Optional, TypeVar, Union
 
 from .. import _quark
 from .._actors.messages import Letter
@@ -10,9 +10,9 @@ from .._runtime import process
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
-from .._sql.outbox import Message
 from .._values.messages import shortened
 from . import schedules
+from .definition import Definition
 
 _Result = TypeVar("_Result", covariant=True)
 
@@ -20,11 +20,10 @@ _Result = TypeVar("_Result", covariant=True)
 class PreparedStart(Generic[_Result]):
     """A task with its arguments and options. Returned by :meth:`Task.prepare`. It has started nothing yet."""
 
-    #: The ids that a failed ``start_many`` has given to its jobs. The next one takes them again, in this order.
-    _unconfirmed: Optional[list[str]] = None
-
-    def __init__(self, task: Any, letter: Letter, key: Optional[str]) -> None:
-        self._task, self._letter, self._key = task, letter, key
+    def __init__(self, definition: Definition, letter: Letter, key: Optional[str]) -> None:
+        self._definition, self._fields = definition, (letter, key, True)
+        #: The ids that a failed ``start_many`` has given to its jobs. The next one takes them again, in this order.
+        self._unconfirmed: Optional[list[str]] = None
 
     def schedule(
         self, *, cron: Optional[str] = None, zone: Union[str, tzinfo, None] = None, every: Optional[Seconds] = None
@@ -52,20 +51,14 @@ class PreparedStart(Generic[_Result]):
     def _change(
         self, cron: Optional[str], zone: Union[str, tzinfo, None], every: Optional[Seconds]
     ) -> schedules.Change:
-        name = self._letter.actor_type
-        if not self._letter.actor_id:
+        name, (letter, key, _) = self._definition.name, self._fields
+        if not letter.actor_id:
             raise InvalidArgumentError(f"a schedule needs an id, as in {name}.using(id=7).prepare(…).schedule(…)")
-        if self._key is not None:
+        if key is not None:
             problem = "a schedule cannot have one, because only its first run would start"
-            raise InvalidArgumentError(f"idempotency_key={shortened(self._key)}: {problem}")
-        native = process.new_native(_quark.TaskSchedule, self._letter, cron, zone_name(zone), every)
+            raise InvalidArgumentError(f"idempotency_key={shortened(key)}: {problem}")
+        native = process.new_native(_quark.TaskSchedule, letter, cron, zone_name(zone), every)
         return schedules.Change(name, native.store)
-
-    def _message(self) -> Message:
-        return Message(self._letter, self._key, has_handle=True)
-
-    def _take_unconfirmed(self) -> Optional[str]:
-        return self._unconfirmed.pop(0) if self._unconfirmed else None
 
     def _keep_unconfirmed(self, job: Optional[str]) -> None:
         if job is not None:
@@ -73,4 +66,4 @@ class PreparedStart(Generic[_Result]):
             self._unconfirmed.append(job)
 
     def __repr__(self) -> str:
-        return f"<quark.PreparedStart of {self._letter.actor_type}>"
+        return f"<quark.PreparedStart of {self._definition.name}>"

@@ -201,7 +201,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         if stores.framework is not None:
             values, names = stores.framework.plain(values), stores.framework.plain(names)
         target = self._quark_target()
-        return PreparedStart(self, messages.letter_for(target, values, names), target.key)
+        return PreparedStart(self._definition, messages.letter_for(target, values, names), target.key)
 
     def unschedule(self) -> None:
         """Removes the :meth:`schedule <PreparedStart.schedule>` of this id, if it has one:
@@ -294,7 +294,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         return eager.after(location, is_awaited, stored, lambda id: [id])
 
     def _handle(self, location: stores.Location, id: str, is_awaited: bool) -> Any:
-        handle: Any = TaskHandle(id, location, self._definition.method.signature.return_annotation, is_awaited)
+        handle: Any = TaskHandle(id, location, self._definition.result_type, is_awaited)
         return handle if is_awaited else BlockingJobHandle(handle)
 
     def _quark_target(self, *, inherits: bool = False) -> Target:
@@ -303,9 +303,10 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         if added := context_for_start(name, id, inherits=inherits):
             terms = terms.using(name, context={**added, **terms.options.get("context", {})})
             target = target._replace(terms=terms)
-        terms.check(name, has_id=bool(id), is_replayed=is_in_job())
-        if "delay" in terms.options and is_in_job() and (runner := eager.runner()) is not None:
-            runner.expect_delayed_child()
+        if terms.options:
+            terms.check(name, has_id=bool(id), is_replayed=is_in_job())
+            if "delay" in terms.options and is_in_job() and (runner := eager.runner()) is not None:
+                runner.expect_delayed_child()
         if started.get(name) is not definition:
             started[name] = definition
         return target

@@ -241,7 +241,7 @@ def _send_once(connection: Any, batch: Batch, send: Callable[[Batch], list[str]]
     recordings, known = steps.recall_letters([message.fields()[::2] for message in batch.messages])
     new = [position for position, job in enumerate(known) if job is None]
     if len(new) < len(known):
-        batch = Batch([batch.messages[position] for position in new], [batch.ids[position] for position in new])
+        batch = Batch.of([batch.messages[position] for position in new], [batch.ids[position] for position in new])
     jobs = send(batch) if new else []
     _record(connection, recordings, jobs)
     sent = iter(jobs)
@@ -266,7 +266,7 @@ def _send_checked(connection: Any, message: Message) -> Optional[str]:
 
 def _send_many(batch: Batch) -> Optional[list[str]]:
     connection = _connection_for_sending()
-    is_after_commit = _is_stored_after_commit(connection, batch.messages[0])
+    is_after_commit = _is_stored_after_commit(connection, batch.message(0))
     if is_after_commit and not _has_transaction(connection):
         return None
     return _send_once(connection, batch, lambda new: _send_batch(connection, new, is_after_commit))
@@ -276,7 +276,7 @@ def _send_batch(connection: Any, batch: Batch, is_after_commit: bool) -> list[st
     is_in_test = _is_held(connection) or stand_in.current() is not None
     if is_in_test or is_after_commit:
         if is_after_commit:
-            store = _checked_jobs_for(batch.messages[0])
+            store = _checked_jobs_for(batch.message(0))
             batch.look_up(lambda: store)
         else:
             batch.check()
