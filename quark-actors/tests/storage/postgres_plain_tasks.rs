@@ -98,22 +98,22 @@ async fn an_ending_without_a_lock_notices_a_job_that_joins_and_a_transaction_tha
         let count = format!("SELECT count(*) FROM pg_stat_activity WHERE wait_event = '{event}'");
         until("the ending waits", async || server.sql(&count).unwrap() == "1").await;
     };
-    let paused_ending = async |number| {
+    let paused_ending = |number| {
         server.sql("INSERT INTO pause DEFAULT VALUES").unwrap();
         let (runner, end) =
             (runner.clone(), claiming(0, &plain_job(number), update(ended(JobStatus::Done, 9))));
-        let ending = tokio::spawn(async move { are_stored(&*runner, vec![end]).await });
-        waits_for("PgSleep").await;
-        ending
+        tokio::spawn(async move { are_stored(&*runner, vec![end]).await })
     };
 
-    let (ending, next) = (paused_ending(1).await, job_of(plain_job(1).actor()));
+    let (ending, next) = (paused_ending(1), job_of(plain_job(1).actor()));
+    waits_for("PgSleep").await;
     assert!(are_stored(&*sender, vec![changes(&next, [start()])]).await);
     server.sql("DELETE FROM pause").unwrap();
     assert!(ending.await.unwrap());
     assert_eq!(order_of(&*sender, next.actor()).await, [(next.clone(), true)]);
 
-    let ending = paused_ending(2).await;
+    let ending = paused_ending(2);
+    waits_for("PgSleep").await;
     let mut holder = open_transaction(&server, "SELECT FROM quark.job FOR UPDATE");
     server.sql("DELETE FROM pause").unwrap();
     waits_for("transactionid").await;
