@@ -112,16 +112,19 @@ pub(super) fn defaults() -> Table {
 }
 
 pub(super) fn add_goals(table: &mut Table) {
-    for (name, program) in [QUARK[0], THROUGH_SQL] {
-        let bulk = [program, PGQUEUER].map(in_bulk).map(rate);
-        table.binding_goal(&format!("{name}: starts in bulk / pgqueuer"), bulk, AtLeast(1.5), AtLeast(0.8));
-    }
-    for (slots, least) in SLOTS.into_iter().zip([2.5, 1.5]) {
-        for (name, rival) in RIVALS {
+    for (rival_name, rival) in RIVALS {
+        for (name, program) in [QUARK[0], THROUGH_SQL] {
+            let (label, bulk) = (format!("{name}: starts in bulk / {rival_name}"), [program, rival].map(in_bulk));
+            table.binding_goal(&label, bulk.map(rate), AtLeast(1.5), AtLeast(0.9));
+        }
+        for (slots, (goal, binding)) in SLOTS.into_iter().zip([(2.5, 1.6), (2.0, 1.1)]) {
             let rates = [Python, rival].map(|program| rate(backlog(program, slots)));
-            table.goal(&format!("a backlog with {slots} slots / {name}"), rates, AtLeast(least));
+            let label = format!("a backlog with {slots} slots / {rival_name}");
+            table.binding_goal(&label, rates, AtLeast(goal), AtLeast(binding));
         }
     }
+    let wal = Figure::of(backlog(Python, SLOTS[1]), "wal_bytes");
+    table.row("WAL for a task, with a goal of 1,150 B, and 1,600 allowed", [Cell::Value(wal)]);
     let on_threads = [Peer("quark-def"), Python].map(|program| rate(backlog(program, SLOTS[1])));
     table.goal("`def` tasks with 400 slots / `async def`", on_threads, AtLeast(0.7));
     let pool = ["task-bulk-pool", "task-bulk-def"].map(|work| rate(worker(work, 1)));
