@@ -17,9 +17,9 @@ const SLOW_UNKNOWN: Duration = Duration::from_secs(3_600);
 const FADING: f64 = 0.98;
 const MAX_KINDS: usize = 1_000;
 
-/// The stopwatches of one run, by the numbers of its open steps.
+/// The stopwatches of one run, by the numbers of its open steps. Without boxes, each job would allocate room for eleven.
 #[derive(Default)]
-pub(super) struct Stopwatches(BTreeMap<u64, Stopwatch>);
+pub(super) struct Stopwatches(BTreeMap<u64, Box<Stopwatch>>);
 
 #[derive(Default)]
 struct Stopwatch {
@@ -47,7 +47,7 @@ impl Stopwatches {
         let around = self.0.entry(outer).or_default();
         around.note(now);
         around.inner += 1;
-        self.0.insert(number, Stopwatch { outer, ..Stopwatch::default() });
+        self.0.insert(number, Box::new(Stopwatch { outer, ..Stopwatch::default() }));
     }
 
     pub(super) fn close(&mut self, number: u64, now: Instant) {
