@@ -329,7 +329,7 @@ async def test_a_race_is_one_sequential_step_of_a_strict_job(cluster, edit):
     if edit.startswith("skipped"):
         assert (runs, (await job.info()).waits_for) == (["new 2"], "2/stop")
     else:
-        assert runs == [] and "restore" in (await job.info()).error
+        assert runs == [] and "restore" in (await job.info()).error.lower()
 
 
 @pytest.mark.parametrize("is_strict", [True, False])

@@ -295,7 +295,9 @@ async def test_the_index_the_views_and_the_grants_of_a_user_still_work(quark_clu
         CREATE ROLE web;
         GRANT USAGE ON SCHEMA quark TO web;
         GRANT EXECUTE ON FUNCTION {", ".join(f"quark.{name}" for name in functions)} TO web;
-        GRANT SELECT ON quark.jobs, our_jobs TO web
+        GRANT SELECT ON quark.jobs, our_jobs TO web;
+        GRANT SELECT (type, status) ON quark.job TO web;
+        CREATE INDEX our_failed ON quark.job (ended) WHERE status = 'failed'
     """
     await asyncio.to_thread(run_sql, storage, grants)
 
@@ -313,7 +315,10 @@ async def test_the_index_the_views_and_the_grants_of_a_user_still_work(quark_clu
             plan = "\n".join(line for (line,) in await rows(f"EXPLAIN {query}"))
             assert "by_status" in plan and re.search("Index Cond: .*'salt'", plan), plan
 
+            assert await rows("SELECT count(*) FROM pg_indexes WHERE indexname = 'our_failed'") == [(1,)]
+
             await connection.execute("SET ROLE web")
+            assert ("failed",) in await rows("SELECT status FROM quark.job WHERE type = %s", plain.name)
             label, values = "task, sql, failed, with an id", json.dumps(["new", "done", VALUES])
             [(id,)] = await rows("SELECT quark.start_task(%s, %s, 'new', cluster => %s)", plain.name, values, CLUSTER)
             assert await silo.job(id).result(LIMIT) == {"label": "new"}

@@ -5,7 +5,7 @@
 //! 3. A [supervisor](supervisor) stays with it, as soon as there is anything to watch.
 //! 4. Its [ending](ending) is stored.
 //!
-//! A task frees its slot before its ending is stored, and the next one is claimed before the worker yields. So both share a commit.
+//! A task frees its slot before its ending is stored, and the next one is claimed before the worker yields. So both usually share a commit.
 
 mod attempt;
 pub(crate) mod cancelled_jobs;

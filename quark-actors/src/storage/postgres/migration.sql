@@ -14,7 +14,7 @@ DECLARE
     workers text[] := ARRAY(SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
         FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.key_1'::regproc);
     owner regrole := (SELECT relowner FROM pg_class WHERE oid = 'quark.queue'::regclass);
-    kept oid[]; living text; added text; one record; copies text := ''; drops text := '';
+    kept oid[]; living text; added text; one record; copies text := ''; drops text := ''; of_users text;
 BEGIN
 
 IF NOT pg_has_role(owner, 'USAGE') THEN
@@ -96,6 +96,13 @@ DROP TRIGGER IF EXISTS set_expiry ON quark.job;
 DROP TRIGGER IF EXISTS move_expiry ON quark.job;
 DROP INDEX IF EXISTS quark.job_order, quark.job_status, quark.job_problem, quark.job_due, quark.job_ready, quark.job_routed,
     quark.job_expiry, quark.job_queued, quark.job_timed;
+-- The old columns take the indexes and grants of users with them.
+SELECT string_agg(statement, ';') INTO of_users FROM (
+    SELECT regexp_replace(pg_get_indexdef(indexrelid), 'INDEX', 'INDEX IF NOT EXISTS') FROM pg_index
+    WHERE indrelid = 'quark.job'::regclass AND NOT indisprimary AND indisvalid
+    UNION ALL SELECT format('GRANT %s (%I) ON quark.job TO %s%s', privilege_type, attname,
+        CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
+    FROM pg_attribute, aclexplode(attacl) WHERE attrelid = 'quark.job'::regclass AND NOT attisdropped) made (statement);
 ALTER TABLE quark.job DROP CONSTRAINT IF EXISTS job_pkey, DROP COLUMN IF EXISTS due, SET (fillfactor = 40), ALTER journal DROP NOT NULL,
     ALTER method DROP NOT NULL, ALTER encoding DROP NOT NULL, ALTER sender DROP NOT NULL, ADD is_plain bool NOT NULL DEFAULT false;
 FOR one IN SELECT split_part(definition, ' ', 1) AS name, substring(definition FROM ' .*') AS type FROM unnest(ARRAY[
@@ -125,6 +132,7 @@ ALTER TABLE quark.job ADD due int8 GENERATED ALWAYS AS (CASE
     ALTER was_claimed SET DEFAULT false, ALTER was_followed SET NOT NULL, ALTER is_delayed SET NOT NULL, ALTER has_undos SET NOT NULL,
     ALTER is_problem SET NOT NULL, ALTER was_claimed SET NOT NULL, ALTER is_first SET NOT NULL, ALTER stage SET NOT NULL,
     ALTER status SET NOT NULL, ADD PRIMARY KEY (cluster, type, id, job) WITH (fillfactor = 75);
+EXECUTE coalesce(of_users, '');
 
 INSERT INTO quark.format SELECT 'update of ' || cluster, found_format, '' FROM (
     SELECT cluster FROM quark.job UNION SELECT cluster FROM quark.queue UNION SELECT cluster FROM quark.answer) clusters
