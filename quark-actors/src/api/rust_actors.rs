@@ -200,7 +200,10 @@ struct Live<A: Actor> {
 
 impl<A: Actor> Live<A> {
     fn begin_turn(&self, shared: &Shared<A>, assignment: &RustAssignment) -> Option<Turn<A::State>> {
-        let (state, encoded) = self.state.lock().expect("no panic while locked").take()?;
+        let kept = self.state.lock().expect("no panic while locked").take();
+        // The blank object of a task has read no state.
+        let (state, encoded) =
+            kept.or_else(|| shared.is_task.then(|| load(shared, assignment, &self.actor).ok())?)?;
         shared.turn(assignment, state, encoded)
     }
 
@@ -345,9 +348,7 @@ async fn granted<A: Actor>(
     live: &Live<A>,
     ticket: Ticket<A::State>,
 ) -> Option<RustAssignment> {
-    let mut turn = match (assignment.is_loan() || shared.is_task)
-        .then(|| load(shared, &assignment, &live.actor))
-    {
+    let mut turn = match assignment.is_loan().then(|| load(shared, &assignment, &live.actor)) {
         None => live.begin_turn(shared, &assignment)?,
         Some(Ok((state, before))) => shared.turn(&assignment, state, before)?,
         Some(Err(error)) => return assignment.failed(|error| ticket.deny(error), Failure::refusal(error)),

@@ -114,7 +114,8 @@ pub(super) fn defaults() -> Table {
 pub(super) fn add_goals(table: &mut Table) {
     for (rival_name, rival) in RIVALS {
         for (name, program) in [QUARK[0], THROUGH_SQL] {
-            let (label, bulk) = (format!("{name}: starts in bulk / {rival_name}"), [program, rival].map(in_bulk));
+            let (label, bulk) =
+                (format!("{name}: starts in bulk / {rival_name}"), [program, rival].map(in_bulk));
             table.binding_goal(&label, bulk.map(rate), AtLeast(1.5), AtLeast(0.9));
         }
         for (slots, (goal, binding)) in SLOTS.into_iter().zip([(2.5, 1.6), (2.0, 1.1)]) {

@@ -10,9 +10,8 @@ use super::journal_store::JournalStore;
 use super::precheck::{self, Checked};
 use super::running_jobs::Place;
 use super::supervisor::Supervisor;
-use super::{Executor, Owner, ending};
+use super::{Executor, Producer, ending};
 use crate::base::clock::WorkGuard;
-use crate::engine::controls::KnownOrders;
 use crate::engine::jobs::new_job::NewJob;
 use crate::engine::jobs::reads;
 use crate::engine::reminders::cron_jobs;
@@ -26,13 +25,6 @@ use crate::rules::runs::code::StopReason;
 use crate::rules::runs::{Ending, Event, JobRun, OperationKind, Purpose, Run, State, run_context};
 use crate::rules::workflows::{JOB, Journal};
 use crate::values::task_slots::TaskSlots;
-
-/// Who has found a job.
-#[derive(Clone, Copy)]
-pub(super) enum Producer<'a> {
-    Worker,
-    Owner(Owner<'a>),
-}
 
 pub(super) struct Attempt<'a> {
     executor: &'a Executor,
@@ -51,22 +43,6 @@ impl<'a> Attempt<'a> {
         Self { executor, scope, place, producer }
     }
 
-    pub(super) fn executor(&self) -> &Executor {
-        self.executor
-    }
-
-    pub(super) fn scope(&self) -> &RunScope<'a> {
-        self.scope
-    }
-
-    pub(super) fn producer(&self) -> Producer<'a> {
-        self.producer
-    }
-
-    pub(super) fn is_type_paused(&self) -> bool {
-        KnownOrders::of(self.scope.caller).is_paused(self.scope.context.name()) == Some(true)
-    }
-
     /// Returns when the owner of the job's actor must look again. `new` is there if the job is to be stored with its claim, which then
     /// shows that it is the only one of its actor, and has no news.
     pub(super) async fn run(
@@ -77,7 +53,11 @@ impl<'a> Attempt<'a> {
         work: &mut WorkGuard,
     ) -> Result<Next> {
         let (Self { executor, scope, .. }, actor) = (self, &self.scope.actor);
-        match if new.is_some() { Checked::Runs } else { precheck::check(self, &job).await? } {
+        match if new.is_some() {
+            Checked::Runs
+        } else {
+            precheck::check(executor, scope, self.producer, &job).await?
+        } {
             Checked::Runs => {}
             Checked::Instead(next) => return Ok(next),
             Checked::Suspect => return Ok(Box::pin(self.outwait_suspect(slot)).await),
@@ -94,7 +74,7 @@ impl<'a> Attempt<'a> {
             true => self.claim_and_run(job, new, &journal, work).await,
             false => Ok(Some(Ending::Superseded)),
         };
-        if journal.is_used() && (journal.is_paused() || self.is_type_paused()) {
+        if journal.is_used() && (journal.is_paused() || scope.is_type_paused()) {
             // Its owner gives up the slots that it has left.
             scope.wake(actor.clone(), Wakeup::Jobs);
         }
@@ -215,7 +195,7 @@ impl<'a> Attempt<'a> {
             job.revoke();
         } else if journal.is_paused()
             || scope.context.task_slots().is_some_and(TaskSlots::is_closed)
-            || self.is_type_paused()
+            || scope.is_type_paused()
         {
             job.cancel(StopReason::Left);
         }

@@ -4,7 +4,7 @@ use futures_util::future::try_join_all;
 use quark_core::Result;
 
 use super::Executor;
-use crate::engine::jobs::completer::Completer;
+use crate::engine::jobs::endings::end_with_verdict;
 use crate::engine::jobs::reads;
 use crate::engine::runs::scope::RunScope;
 use crate::rules::jobs::StoredJob;
@@ -18,12 +18,14 @@ const AT_ONCE: usize = 64;
 /// true if the actor has a job with a verdict.
 pub(crate) async fn carry_out(executor: &Executor, scope: &RunScope<'_>) -> Result<bool> {
     let (RunScope { context, link, actor, .. }, wake) = (scope, &|to, wakeup| scope.wake(to, wakeup));
-    let completer = &Completer::new(context, wake, Some(executor.waiters()));
+    let waiters = Some(executor.waiters());
     let running = executor.running().job(&actor.actor_id).map(|job| job.stored_job().id().message());
     let mut rows = reads::open_rows(link, actor).await?;
     rows.retain(|row| row.verdict > Some(row.state.news_read) && Some(row.id.message()) != running);
     let one = async |row: &JobRow| match reads::load(link, &row.id).await? {
-        Some(job) if StoredJob::ends_at_once(job.row()) => completer.end_with_verdict(&job).await,
+        Some(job) if StoredJob::ends_at_once(job.row()) => {
+            end_with_verdict(context, &job, wake, waiters).await
+        }
         Some(job) if job.row().verdict.is_some() && !job.status().has_ended() => pass_on(scope, &job).await,
         _ => Ok(()),
     };

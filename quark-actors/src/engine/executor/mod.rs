@@ -30,7 +30,7 @@ use quark_core::{ErrorKind, Result, Text};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
-use self::attempt::{Attempt, Producer};
+use self::attempt::Attempt;
 use self::crashes::Crashes;
 use self::running_jobs::{Place, RunningJobs};
 use super::actors::directory::Mailboxes;
@@ -62,6 +62,13 @@ pub(crate) struct Executor {
     /// Tells the worker of the jobs of this task.
     hint: Hint,
     task_begins: Arc<Notify>,
+}
+
+/// Who has found a job.
+#[derive(Clone, Copy)]
+enum Producer<'a> {
+    Worker,
+    Owner(Owner<'a>),
 }
 
 /// The round in which the owner of an actor looks at its first job.

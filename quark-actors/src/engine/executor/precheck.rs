@@ -4,11 +4,11 @@ use std::time::SystemTime;
 
 use quark_core::Result;
 
-use super::attempt::{Attempt, Producer};
+use super::{Executor, Producer};
 use crate::engine::controls::KnownOrders;
 use crate::engine::job_census;
 use crate::engine::jobs::completer::Completer;
-use crate::engine::jobs::{gatherings, lines, pauses, reads, retries};
+use crate::engine::jobs::{endings, gatherings, lines, pauses, reads, retries};
 use crate::engine::runs::holders::{self, Fate};
 use crate::engine::runs::rounds::Next;
 use crate::engine::runs::scope::RunScope;
@@ -23,11 +23,16 @@ pub(super) enum Checked {
     Instead(Next),
 }
 
-pub(super) async fn check(attempt: &Attempt<'_>, job: &StoredJob) -> Result<Checked> {
-    let scope @ RunScope { context, caller, link, actor, alarm, .. } = attempt.scope();
-    let (executor, wake) = (attempt.executor(), &|to, wakeup| scope.wake(to, wakeup));
+pub(super) async fn check(
+    executor: &Executor,
+    scope: &RunScope<'_>,
+    producer: Producer<'_>,
+    job: &StoredJob,
+) -> Result<Checked> {
+    let RunScope { context, caller, link, actor, alarm, .. } = scope;
+    let wake = &|to, wakeup| scope.wake(to, wakeup);
     let commit = |rows| Box::pin(scope.commit(rows));
-    if (job.is_paused() || attempt.is_type_paused())
+    if (job.is_paused() || scope.is_type_paused())
         && let Some(rows) = Box::pin(pauses::slots_freed(link, job)).await?
     {
         return commit(rows).await.map(|_| Checked::Instead(Next::Again));
@@ -38,7 +43,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, job: &StoredJob) -> Result<Chec
         return Ok(Checked::Instead(Next::Nothing));
     };
     let is_for_workers = job.policy().runs_anywhere() && context.job_policy().runs_anywhere();
-    let (has_slot, gives_way) = match attempt.producer() {
+    let (has_slot, gives_way) = match producer {
         Producer::Worker => (true, false),
         Producer::Owner(owner) => (false, (owner.gives_way)(job.row().start.priority)),
     };
@@ -47,14 +52,16 @@ pub(super) async fn check(attempt: &Attempt<'_>, job: &StoredJob) -> Result<Chec
         let next = if is_for_workers { Next::Nothing } else { Next::at(due, now, alarm.now()) };
         return Ok(Checked::Instead(next));
     } else if StoredJob::ends_at_once(job.row()) {
-        Box::pin(completer.end_with_verdict(job)).await?;
+        Box::pin(endings::end_with_verdict(context, job, wake, Some(executor.waiters()))).await?;
     } else if job.may_expire() && Box::pin(completer.end_if_expired(job)).await?.is_some() {
         // The next job of its id may be ready.
     } else if let Some(cause) = job.retried_after() {
         commit(Box::pin(retries::carried_out(link, job, &cause, now)).await?).await?;
         job_census::announce(caller);
     } else if is_for_workers && !has_slot {
-        return Box::pin(release(attempt, job.clone())).await.map(|()| Checked::Instead(Next::Nothing));
+        return Box::pin(release(executor, scope, job.clone()))
+            .await
+            .map(|()| Checked::Instead(Next::Nothing));
     } else if job.stands_still() && !is_new_here && !Box::pin(is_signalled(scope, job, now)).await? {
         commit(job.with_news_passed_over()).await?;
     } else if job.gathering(now).is_some()
@@ -84,14 +91,13 @@ async fn is_signalled(scope: &RunScope<'_>, job: &StoredJob, now: SystemTime) ->
 }
 
 /// Lets the workers have a task again if its holder runs it no more. One that does looks for news.
-async fn release(attempt: &Attempt<'_>, mut task: StoredJob) -> Result<()> {
-    let scope = attempt.scope();
+async fn release(executor: &Executor, scope: &RunScope<'_>, mut task: StoredJob) -> Result<()> {
     let fate = scope.fate_of_holder(task.history(), true).await;
     if task.history().claim.is_none() || fate == Fate::Holds {
         return Ok(());
     }
     if fate == Fate::Died {
-        attempt.executor().crashes().add(&task);
+        executor.crashes().add(&task);
     }
     if reads::has_steps(scope.link, &task).await? {
         task = task.with_steps();

@@ -5,7 +5,7 @@
 use quark_core::{Result, host};
 
 use super::waiters::Waiters;
-use super::{lines, reads, signals};
+use super::{lines, reads};
 use crate::engine::wakeup::{Receivers, Wake, Wakeup};
 use crate::persist::rows::Rows;
 use crate::persist::type_context::{TypeContext, silo_ended};
@@ -53,20 +53,6 @@ impl<'a> Completer<'a> {
         result
     }
 
-    /// Ends a job with its verdict, if it has one, and without a run.
-    pub(crate) async fn end_with_verdict(&self, job: &StoredJob) -> Result<()> {
-        let (context, link) = (self.context, self.context.link()?);
-        // A job is kept by the store's clock, which a new silo may not have read yet.
-        link.now().await?;
-        Box::pin(signals::take_in(link, Some(job.actor()), self.wake)).await?;
-        let entries = &reads::entries(link, job.id()).await?;
-        let Some(verdict) = entries.verdict() else { return Ok(()) };
-        let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
-        let end =
-            JobEnd { context, job, history, entries, outcome, dismissal, news: None, has_successor: false };
-        self.end(end).await.map(drop)
-    }
-
     /// Ends a task if it has expired. Returns `None` if it has not, and false if it has changed since it was read.
     pub(crate) async fn end_if_expired(&self, job: &StoredJob) -> Result<Option<bool>> {
         let (context, link) = (self.context, self.context.link()?);
@@ -90,7 +76,7 @@ impl<'a> Completer<'a> {
         Ok(Some(is_stored))
     }
 
-    async fn end(&self, end: JobEnd<'_>) -> Result<bool> {
+    pub(super) async fn end(&self, end: JobEnd<'_>) -> Result<bool> {
         let record = end.record();
         let is_stored = self.commit(end.job.id(), end.rows(""), record.clone().map(Box::new)).await?;
         record.filter(|_| is_stored).inspect(JobRecord::warn_of_unread_signals);

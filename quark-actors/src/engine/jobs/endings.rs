@@ -3,11 +3,13 @@
 use quark_core::Result;
 
 use super::completer::Completer;
-use super::{expiries, lines, reads, retention};
+use super::waiters::Waiters;
+use super::{expiries, lines, reads, retention, signals};
 use crate::engine::wakeup::Wake;
 use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
-use crate::rules::jobs::{JobId, StoredJob};
+use crate::persist::type_context::TypeContext;
+use crate::rules::jobs::{JobEnd, JobId, StoredJob};
 
 /// Returns a job as its handle is to see it. No worker may be there to end a task that has expired.
 pub(crate) async fn unless_expired(
@@ -58,5 +60,23 @@ pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) 
     let needs_no_run = |job: &StoredJob| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row());
     let Some(job) = reads::load(link, id).await?.filter(needs_no_run) else { return Ok(()) };
     let context = retention::stand_in(link, &id.actor().actor_type).await?;
-    Completer::new(&context, wake, None).end_with_verdict(&job).await
+    end_with_verdict(&context, &job, wake, None).await
+}
+
+/// Ends a job with its verdict, if it has one, and without a run.
+pub(crate) async fn end_with_verdict(
+    context: &TypeContext,
+    job: &StoredJob,
+    wake: Wake<'_>,
+    waiters: Option<&Waiters>,
+) -> Result<()> {
+    let link = context.link()?;
+    // A job is kept by the store's clock, which a new silo may not have read yet.
+    link.now().await?;
+    Box::pin(signals::take_in(link, Some(job.actor()), wake)).await?;
+    let entries = &reads::entries(link, job.id()).await?;
+    let Some(verdict) = entries.verdict() else { return Ok(()) };
+    let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
+    let end = JobEnd { context, job, history, entries, outcome, dismissal, news: None, has_successor: false };
+    Completer::new(context, wake, waiters).end(end).await.map(drop)
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use quark_core::{Error, Result, Text};
 use serde::Serialize;
 
-use super::completer::Completer;
 use super::dropped::Dropped;
+use super::endings::end_with_verdict;
 use super::{erasures, lines, reads, signals};
 use crate::engine::controls::{self, Orders};
 use crate::engine::wakeup::Wake;
@@ -200,7 +200,7 @@ pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<Job
                 && entries.dismissal() == Some(Dismissal::Erased)
                 && entries.is_settled()
             {
-                Completer::new(&context, NOBODY, None).end_with_verdict(&job).await?;
+                end_with_verdict(&context, &job, NOBODY, None).await?;
             }
         }
         left.extend(reads::load(link, &id).await?.map(|_| id));

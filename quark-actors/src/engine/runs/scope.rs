@@ -10,6 +10,7 @@ use super::rounds::Next;
 use crate::base::clock::Alarm;
 use crate::base::haste;
 use crate::engine::actors::directory::Mailboxes;
+use crate::engine::controls::KnownOrders;
 use crate::engine::jobs::lines;
 use crate::engine::wakeup::Wakeup;
 use crate::persist::StoreLink;
@@ -49,6 +50,10 @@ impl<'a> RunScope<'a> {
     pub(crate) fn is_here(&self) -> bool {
         self.context.is_serving()
             && self.caller.owns(&self.actor.actor_type, &self.actor.actor_id) == Ok(true)
+    }
+
+    pub(crate) fn is_type_paused(&self) -> bool {
+        KnownOrders::of(self.caller).is_paused(self.context.name()) == Some(true)
     }
 
     /// Returns what follows a move, a conflict or an outage.
