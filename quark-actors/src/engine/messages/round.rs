@@ -272,7 +272,7 @@ impl MessageRound<'_> {
         loop {
             match self.scope.commit(delivery.rows_for(ending)).await {
                 Err(_) if !self.scope.context.is_cut_off() && self.scope.is_here() => {
-                    sleep(haste::pause(pause)).await
+                    sleep(haste::pause(pause)).await;
                 }
                 result => return result,
             }
