@@ -1,7 +1,7 @@
 """A start of a task that is checked and encoded, to be stored with many others or as a schedule."""
 
 from datetime import tzinfo
-from typing import Generic, Optional, TypeVar, Union
+from typing import Any, Generic, Optional, TypeVar, Union
 
 from .. import _quark
 from .._actors.messages import Letter
@@ -20,8 +20,9 @@ _Result = TypeVar("_Result", covariant=True)
 class PreparedStart(Generic[_Result]):
     """A task with its arguments and options. Returned by :meth:`Task.prepare`. It has started nothing yet."""
 
-    def __init__(self, definition: Definition, letter: Letter, key: Optional[str]) -> None:
-        self._definition, self._fields = definition, (letter, key, True)
+    def __init__(self, task: Any, letter: Letter, key: Optional[str]) -> None:
+        self._definition: Definition = task._definition
+        self._fields = (letter, key, True)
         #: The ids that a failed ``start_many`` has given to its jobs. The next one takes them again, in this order.
         self._unconfirmed: Optional[list[str]] = None
 

@@ -201,7 +201,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         if stores.framework is not None:
             values, names = stores.framework.plain(values), stores.framework.plain(names)
         target = self._quark_target()
-        return PreparedStart(self._definition, messages.letter_for(target, values, names), target.key)
+        return PreparedStart(self, messages.letter_for(target, values, names), target.key)
 
     def unschedule(self) -> None:
         """Removes the :meth:`schedule <PreparedStart.schedule>` of this id, if it has one:
