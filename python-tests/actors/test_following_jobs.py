@@ -81,13 +81,16 @@ def test_a_task_cannot_follow_a_job_that_has_not_ended(quark_cluster):
 
 
 async def test_it_does_not_block_the_loop_that_has_to_run_the_job(quark_cluster):
+    may_end = asyncio.Event()
+
     @quark.task
     async def on_loop() -> None:
-        await asyncio.sleep(0.1)
+        await may_end.wait()
 
     async with quark_cluster.silo("a", tasks=[on_loop]):
         with pytest.raises(quark.ReentrantError, match="ajob"):
             list(on_loop.job((await on_loop.astart()).id).follow())
+        may_end.set()
 
 
 async def test_it_follows_the_job_of_an_actor_through_a_silo(quark_cluster):
