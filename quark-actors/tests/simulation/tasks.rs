@@ -120,7 +120,7 @@ pub(crate) struct Book {
     /// The silos that take only some queues.
     with_queues: Mutex<Vec<SiloId>>,
     /// The pieces that the code does not fit, each with the silos of its tries.
-    unfit: Mutex<BTreeMap<usize, Vec<SiloId>>>,
+    unfit: Mutex<BTreeMap<usize, Vec<(SiloId, bool)>>>,
     releases: Mutex<BTreeMap<usize, deploys::Release>>,
 }
 

@@ -3,7 +3,8 @@
 //! 1. **It stands still.** No time makes it due, and the time for which it is held does not count towards its timeout.
 //! 2. **Each start of a silo tries it once.** Otherwise it runs only for a signal, a verdict or an operator.
 //! 3. **One whose code has never begun is as if it had never been claimed, and leaves its line**: it is delayed without a time. So it
-//!    holds up no other job, no start leads to it, and it still expires. It joins the order again at the end.
+//!    holds up no other job, no start leads to it, and it still expires. It joins the order again at the end. Under a claim
+//!    that was lost, its code may have begun.
 
 use std::time::SystemTime;
 

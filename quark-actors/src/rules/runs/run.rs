@@ -348,10 +348,9 @@ impl Run {
             }
             (Running, Event::Withdrawn) if self.code == Code::Waiting => {
                 self.code = Code::Withdrawn;
-                self.history.began.take_if(|_| self.is_first);
-                self.released()
+                self.released_before_its_code()
             }
-            (Queued, Event::Cancelled) => self.released(),
+            (Queued, Event::Cancelled) => self.released_before_its_code(),
             (Queued, Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
             (Queued, Event::Rejected(_)) | (Committing { has_succeeded: false }, Event::Failed(_))
                 if self.halt.is_some() =>
@@ -583,6 +582,11 @@ impl Run {
             Some(_) => State::Recording(self.decided.take().unwrap_or(Ending::Released)),
             None => State::Over(Ending::Released),
         }
+    }
+
+    fn released_before_its_code(&mut self) -> State {
+        self.history.began.take_if(|_| self.is_first);
+        self.released()
     }
 
     fn halted(&mut self, cx: &Context<'_>) -> State {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_actors::jobs::{IfExists, JobHandle};
-use quark_actors::messages::Letter;
+use quark_actors::messages::{InOperation as _, Letter};
 use quark_actors::steps::child_step;
 use quark_actors::tasks::Task;
 use quark_actors::{Beside, Error, MethodError};
@@ -30,7 +30,8 @@ async fn run(
     piece: usize,
     has_child: bool,
 ) -> Result<usize, MethodError> {
-    let is_unfit = book.unfit.lock().unwrap().get_mut(&piece).map(|tries| tries.push(silo)).is_some();
+    let this_try = (silo, job.operation().is_some_and(|operation| operation.was_interrupted));
+    let is_unfit = book.unfit.lock().unwrap().get_mut(&piece).map(|tries| tries.push(this_try)).is_some();
     let child = || Letter::task("Errand", (piece,));
     match (has_child, is_unfit) {
         (false, true) => Err(MethodError::Rejected(Error::invalid("piece", piece, "does not fit"))),
@@ -48,7 +49,8 @@ pub(super) fn task(book: &Arc<Book>, silo: SiloId) -> Task {
 }
 
 impl Starter<'_> {
-    /// A held task stands still beyond its timeout, and goes on after the fix. One whose arguments do not fit has left its line.
+    /// A held task stands still beyond its timeout, and goes on after the fix. One whose arguments do not fit has left its line,
+    /// unless a claim of it was lost, under which its code may have begun.
     pub(super) async fn hold(&self) -> Result<(), String> {
         sleep(up_to(millis(2_000))).await;
         let (piece, has_child) = (self.book.add(|_| ()), one_in(2));
@@ -63,7 +65,7 @@ impl Starter<'_> {
         if one_in(4) {
             sleep(ALL_HAVE_TRIED).await;
             let before = tries();
-            if !has_child {
+            if !has_child && !before.iter().any(|(_, was_interrupted)| *was_interrupted) {
                 let other = self.book.add(|_| ());
                 let result = self.start(letter(other).if_exists(IfExists::Skip)).await?.result(None).await;
                 if result != Ok(other) {

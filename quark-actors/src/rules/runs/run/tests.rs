@@ -191,6 +191,15 @@ fn a_task_either_begins_or_is_withdrawn_as_if_it_had_never_been_claimed() {
     }
 }
 
+#[test]
+fn a_job_that_is_released_between_its_claim_and_its_code_has_not_begun() {
+    let mut trial = Trial::new(OperationKind::Job, Retry::new());
+    trial.on(Event::Found { holder: Holder::default(), has_crashed: false, is_late: false });
+    trial.on(Event::Recorded);
+    assert_eq!(*trial.on(Event::Cancelled), State::Recording(Ending::Released));
+    assert_eq!(*trial.run.history(), History::default());
+}
+
 fn task(choice: IfInterrupted) -> Trial {
     let mut trial = Trial::new(OperationKind::Job, Retry::new().attempts(2));
     trial.run.policy.set_if_interrupted(choice);
