@@ -76,6 +76,9 @@ cargo xtask COMMAND
                                  five steps, beside plain INSERTs, DBOS and, if it is on the PATH, `temporal`
   bench --calls [the same options]
                                  an echo between two processes in C and in Python, beside ZeroMQ and one gRPC stream
+  bench --features [--only …] [--list] [--profile …] [--python …]
+                                 each feature through each interface, at a usual size and at ten times that, sorted by
+                                 the distance from its floor
   bench --released [--quick] [--only …]
                                  the same programs on the current and the released version, in turns
   bench --copies                 the remaining copies of a large payload between two Python programs

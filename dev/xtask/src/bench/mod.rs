@@ -12,6 +12,7 @@ mod case;
 mod chart;
 mod children;
 mod contents;
+mod features;
 mod machine;
 mod programs;
 pub(crate) mod publish;
@@ -41,7 +42,7 @@ use crate::process::{self, Failure, Result, target};
 const PAGE: &str = "docs/reference/speed.md";
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    let [quick, publishing, last, list, growth, jobs, calls, released, copies] = [
+    let [quick, publishing, last, list, growth, jobs, calls, released, copies, features] = [
         "--quick",
         "--publish",
         "--last",
@@ -51,6 +52,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
         "--calls",
         "--released",
         "--copies",
+        "--features",
     ]
     .map(|name| args.flag(name));
     let selection = Selection::new(args.value("--only")?);
@@ -67,6 +69,12 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
         return Err(Failure::new(
             "--released and --copies exclude each other, --publish, --last, --list, --growth, --jobs and --calls",
         ));
+    }
+    if features {
+        return match quick || publishing || last || growth || jobs || calls || released || copies {
+            true => Err(Failure::new("--features takes only --only, --list, --profile and --python")),
+            false => features::run(&build, &selection, list),
+        };
     }
     if released {
         return against_release::run(&build, &selection, quick);

@@ -9,10 +9,10 @@ use super::case::{Case, Program};
 use super::children::{call, serve};
 use super::results::Figures;
 use super::stores::{Fresh, Stores};
-use crate::dist;
 use crate::process::{self, Failure, Result, cargo, root, step, target};
 use crate::python::{Lto, Needs, Profile, Venv};
 use crate::release_build::Release;
+use crate::{dist, json_headers};
 
 /// The time limit of a measurement, which may have to fill a store first.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -79,9 +79,21 @@ impl Build {
         })
     }
 
-    /// Builds the program in Rust, and the library for C if that is wanted.
-    fn cargo(&self, with_library: bool) -> Result<()> {
-        let mut build = cargo(&["build", "--locked", "-pquark-bench", "--bin=quark-bench"]);
+    /// Builds the programs of `--features` that are wanted, and returns their folder.
+    pub(super) fn programs_of_features(&self, in_rust: bool, in_cpp: bool) -> Result<PathBuf> {
+        if in_rust || in_cpp {
+            self.cargo("features", in_cpp)?;
+        }
+        if in_cpp {
+            json_headers::install()?;
+            compile_cpp(&root(), "features.cpp", &self.binaries().join("features-cpp"))?;
+        }
+        Ok(self.binaries())
+    }
+
+    /// Builds a program in Rust, and the library for C if that is wanted.
+    fn cargo(&self, program: &str, with_library: bool) -> Result<()> {
+        let mut build = cargo(&["build", "--locked", "-pquark-bench", "--bin", program]);
         match self.profile {
             Profile::Debug => build.args(["--features", &process::tokio_of_the_tests()]),
             _ => build.args(["--profile", self.name]),
@@ -109,12 +121,12 @@ fn need_python(cases: &[Case]) -> bool {
     })
 }
 
-/// Compiles the benchmark of a source tree into the folder of its library.
-fn compile_cpp(tree: &Path, library: &Path) -> Result<()> {
-    let (source, program) = (tree.join("dev/bench/cpp/quark.cpp"), library.join(IN_CPP));
+/// Compiles a benchmark of a source tree. The program is in the folder of its library.
+fn compile_cpp(tree: &Path, source: &str, program: &Path) -> Result<()> {
+    let (source, library) = (tree.join("dev/bench/cpp").join(source), program.with_file_name(""));
     let mut compile = process::command(std::env::var_os("CXX").unwrap_or_else(|| "c++".into()));
     compile.args(["-std=c++17", "-O2", "-Wall", "-Wextra", "-I"]).arg(tree.join("include")).arg(source);
-    compile.arg("-o").arg(program).arg("-L").arg(library).args(["-lquark", "-pthread"]);
+    compile.arg("-o").arg(program).arg("-L").arg(&library).args(["-lquark", "-pthread"]);
     step("C++", || process::run(compile.arg(format!("-Wl,-rpath,{}", library.display()))))
 }
 
@@ -135,10 +147,10 @@ impl Programs {
         let uses = |program| is_used(program, cases);
         let binaries = build.binaries();
         if uses(Program::Rust) || uses(Program::Cpp) {
-            build.cargo(uses(Program::Cpp))?;
+            build.cargo("quark-bench", uses(Program::Cpp))?;
         }
         if uses(Program::Cpp) {
-            compile_cpp(&root(), &binaries)?;
+            compile_cpp(&root(), "quark.cpp", &binaries.join(IN_CPP))?;
         }
         let libraries = calls::libraries_of(cases);
         if libraries.iter().any(|library| library.links_quark()) {
@@ -176,7 +188,7 @@ impl Programs {
         if uses(Program::Cpp) {
             // The build script of that commit puts this link where older versions of cargo had the library.
             let _ = std::os::unix::fs::symlink("libquark.so", binaries.join("libquark.so.0"));
-            compile_cpp(&release.tree, &binaries)?;
+            compile_cpp(&release.tree, "quark.cpp", &binaries.join(IN_CPP))?;
         }
         let venv = need_python(cases).then(|| release.install_wheel()).transpose()?;
         let (python, script) = (venv.map(|venv| venv.python()), release.tree.join(SCRIPT));
