@@ -139,7 +139,7 @@ async def test_an_outage_is_understood_and_mended_and_two_operators_repeat_nothi
         assert [await one.count("retry") for one in selections] == [20, 20]
         both = await asyncio.gather(*(one.retry() for one in selections))
         assert sum(one.done for one in both) == 12
-        assert all(reasons(one)["has sent undos, so it can only be run again"] == 8 for one in both)
+        assert all(reasons(one)["has sent compensations, so it can only be run again"] == 8 for one in both)
         assert [await one.count("run-again") for one in selections] == [8, 8]
         assert sum(one.done for one in await asyncio.gather(*(one.run_again() for one in selections))) == 8
         await until("all are shipped", lambda: sum(str(run).startswith("shipped") for run in runs) == 20)
@@ -198,10 +198,10 @@ async def test_run_again_skips_what_could_take_effect_twice(quark_cluster, each_
         assert reasons(await admin.jobs(Order).run_again()) == {
             "can be retried, which repeats no step; --force runs it again anyway": 1,
             "has a step with an unknown outcome; check it, and then use --force": 1,
-            "has an undo that has not arrived, or has not succeeded": 1,
+            "has a compensation that has not arrived, or has not succeeded": 1,
         }
         forced = await admin.jobs(Order).run_again(force=True)
-        assert (forced.done, reasons(forced)) == (2, {"has an undo that has not arrived, or has not succeeded": 1})
+        assert (forced.done, reasons(forced)) == (2, {"has a compensation that has not arrived, or has not succeeded": 1})
         Bank.is_open = True
         await quark_cluster.advance(hours=2)
         assert (await admin.jobs(Order).run_again()).done == 1
@@ -347,7 +347,7 @@ async def test_a_bulk_spares_undos_and_takes_children_through_their_parents(quar
         await failed(silo, script, ["a"])
         await eventually(admin.jobs(refund).ids)
         assert list(reasons(await admin.jobs(status="open").cancel())) == [
-            "is the undo of another job; --force cancels it anyway"
+            "is the compensation of another job; --force cancels it anyway"
         ]
         down.clear()
         await admin.resume(refund)

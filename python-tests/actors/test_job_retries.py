@@ -226,7 +226,7 @@ async def test_a_job_that_cannot_be_retried_shows_the_arguments_for_a_new_one(qu
 
     scripts["a"] = fulfil
     job = await has_failed(await quark.start(shop.actor(Order, "a").run, given="basket 4711"))
-    with pytest.raises(quark.InvalidArgumentError, match="undos"):
+    with pytest.raises(quark.InvalidArgumentError, match="compensations"):
         await retried(quark_cluster, storage, job)
     show = ("jobs", "show", job.id, "--storage", storage, "--cluster", "quark")
     assert "basket 4711" in await asyncio.to_thread(printed, *show)

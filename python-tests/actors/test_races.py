@@ -296,7 +296,7 @@ async def test_a_retry_resumes_a_failed_race_unless_it_has_compensated(cluster, 
     await fails(job, "r/a/fragile")
     broken.clear()
     if has_compensated:
-        assert "undos" in str(await retry(cluster.url)) and await job.status() == "failed"
+        assert "compensations" in str(await retry(cluster.url)) and await job.status() == "failed"
         assert runs == ["first", "fragile", "refund first"]
     else:
         await retry(cluster.url)

@@ -128,12 +128,12 @@ async def test_an_undo_that_has_not_succeeded_is_not_erased_or_cancelled_in_pass
         await declined_order("broken")
         admin, undo = Admin(store["storage"]), await queued_refund(store)
         assert "--force" in await asyncio.to_thread(wrong, "jobs", "cancel", undo.id, *options, code=2)
-        with pytest.raises(quark.InvalidArgumentError, match="is the undo of another job"):
+        with pytest.raises(quark.InvalidArgumentError, match="is the compensation of another job"):
             await asyncio.to_thread(admin.forget, undo.id)
         async with quark_cluster.silo("b", tasks=[repay], **store):
             with pytest.raises(quark.JobFailed):
                 await repay.ajob(undo.id).result(LIMIT)
-        with pytest.raises(quark.InvalidArgumentError, match="is the undo of another job"):
+        with pytest.raises(quark.InvalidArgumentError, match="is the compensation of another job"):
             await asyncio.to_thread(admin.forget, "repay", "ann")
         await asyncio.to_thread(printed, "jobs", "dismiss", undo.id, *options)
         await asyncio.to_thread(admin.forget, undo.id)
@@ -202,7 +202,7 @@ async def test_a_refused_undo_is_a_problem_until_it_is_run_again(quark_cluster, 
         admin = Admin(each_store["storage"], each_store["cluster"])
         problems, orders = admin.jobs(status="problem"), admin.jobs("order", status="refused")
         [undo] = await asyncio.to_thread(list, problems)
-        with pytest.raises(quark.InvalidArgumentError, match="is the undo of another job"):
+        with pytest.raises(quark.InvalidArgumentError, match="is the compensation of another job"):
             await asyncio.to_thread(admin.forget, undo.id)
         assert (await asyncio.to_thread(orders.run_again)).done == 0
         assert (await asyncio.to_thread(problems.run_again)).done == 1
@@ -224,7 +224,7 @@ async def test_an_undo_that_is_a_dead_letter_is_not_erased(quark_cluster, cluste
         await quark.start(silo.actor(Bank, "main").buy)
         with pytest.raises(quark.QuarkError, match="set aside"):
             await quark_cluster.settle()
-        with pytest.raises(quark.InvalidArgumentError, match="an undo still waits"):
+        with pytest.raises(quark.InvalidArgumentError, match="a compensation still waits"):
             await asyncio.to_thread(Admin(quark_cluster.url, cluster_name).forget, "Bank", "main")
 
 

@@ -442,7 +442,7 @@ async def test_a_step_with_an_undo_is_refused_before_it_runs(shop, is_nested):
         await (quark.step("outer", order) if is_nested else order())
 
     assert ((await shop.end_of(await shop.chat.say("buy"))).status, shop.ran) == ("failed", [])
-    await dismiss_failure(shop, "the step 'order' has an undo.*into a task")
+    await dismiss_failure(shop, "the step 'order' has a compensation.*into a task")
 
 
 async def test_a_stop_without_a_timeout_cancels_a_child_job_which_undoes_its_steps(monkeypatch):

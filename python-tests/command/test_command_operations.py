@@ -135,7 +135,7 @@ async def test_an_outage_is_mended_with_the_command(storage):
         assert (unasked.returncode, unasked.stdout) == (1, "the filter finds 6 jobs to retry\n")
         assert "--yes" in unasked.stderr
         done = await quark_("jobs", "retry", "Order", "--error", "503", "--since", "1h", "--rate", "100", "--yes")
-        assert re.search(r"^3 retried\n3 skipped, such as Order:\d+:\w+: it has sent undos", done, re.MULTILINE)
+        assert re.search(r"^3 retried\n3 skipped, such as Order:\d+:\w+: it has sent compensations", done, re.MULTILINE)
         assert "\n5 run again\n2 skipped" in await quark_("jobs", "run-again", "Order", "--yes")
         [other] = [
             json.loads(line)["id"] for line in (await quark_("jobs", "list", "--id", "4", "--json")).splitlines()

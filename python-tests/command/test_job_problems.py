@@ -145,7 +145,7 @@ async def test_a_failed_job_and_an_undo_in_doubt_are_named_also_by_the_next_silo
     options: Dict[str, Any] = {"membership": f"memory://{cluster_name}", "storage": f"sqlite:{tmp_path}/shop.db", "actors": [Order]}
     async with quark.Silo("a", http="127.0.0.1:0", **options) as silo:
         failed, doubtful = await quark.start(silo.actor(Order, "7").pay, 2), await quark.start(silo.actor(Order, "8").pay_or_refund)
-        doubt = f'the job {doubtful.id} has left an undo in doubt: nobody knows whether "charge" has taken effect'
+        doubt = f'the job {doubtful.id} has a step with an unknown outcome: nobody knows whether "charge" has taken effect'
         failure = rf'the job {failed.id} has failed: ConnectionError: no bank \(in the step "charge"\)'
         await named(silo, doubt, failure)
         assert troubled(silo) == {"Order doubt": 1, "Order failed": 1}

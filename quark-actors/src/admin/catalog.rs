@@ -265,7 +265,7 @@ impl Catalog {
         Err(Error::invalid(
             "id",
             id.to_string(),
-            "has neither failed nor left an undo in doubt, or is dismissed already",
+            "has neither failed nor left a step with an unknown outcome, or is dismissed already",
         ))
     }
 

@@ -182,7 +182,7 @@ impl StepPlan {
     pub(super) fn takes_none(&self) -> Option<&'static str> {
         let options = [
             (self.timeout.is_some(), "a timeout"),
-            (self.has_undo, "an undo"),
+            (self.has_undo, "a compensation"),
             (self.limit.is_some(), "a limit"),
         ];
         options.into_iter().find_map(|(has, name)| has.then_some(name))

@@ -35,7 +35,7 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
         JobCause::Doubt { steps } => {
             let steps = steps.iter().map(|step| format!("\"{step}\"")).collect::<Vec<_>>().join(", ");
             let doubt = format!("nobody knows whether {steps} has taken effect");
-            (format!("the job {job} has left an undo in doubt{others}: {doubt}"), None)
+            (format!("the job {job} has a step with an unknown outcome{others}: {doubt}"), None)
         }
         JobCause::Failed { error, causes: ..2 } => (format!("the job {job} has failed{others}"), Some(error)),
         JobCause::Failed { error, .. } => {

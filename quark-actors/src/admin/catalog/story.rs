@@ -52,7 +52,8 @@ impl Story {
         let (record, body) = (job.record(), job.body());
         let mut obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
         if obstacle.is_none() && retries::family(link, &job).await?.has_undone_child {
-            obstacle = Some("has a child that has sent undos, so it can only be run again".to_owned());
+            obstacle =
+                Some("has a child that has sent compensations, so it can only be run again".to_owned());
         }
         let needs_force = obstacle.is_none()
             && retries::check(link, &job, false)

@@ -59,7 +59,7 @@ impl<'a> UndoChecks<'a> {
             let receivers: HashSet<_> = undos.iter().filter_map(|entry| Some(entry.undo()?.to())).collect();
             for receiver in receivers {
                 if !self.has_handled(&receiver, &Queue::undos(job.id().message())).await? {
-                    return Ok(Some("has an undo that has not arrived, or has not succeeded"));
+                    return Ok(Some("has a compensation that has not arrived, or has not succeeded"));
                 }
             }
             for begun in entries.of_kind(EntryKind::Begun) {

@@ -160,7 +160,7 @@ impl<'a> TaskLog<'a> {
             }
             (Ending::Released, _) if self.run.code().has_cut_off_step() => {}
             (Ending::Released, Some(error)) => {
-                self.warn(&format!("failed, and runs again to finish its steps with an undo: {error}"));
+                self.warn(&format!("failed, and runs again to finish its steps with a compensation: {error}"));
             }
             (Ending::Released, _) if self.has_steps() => {
                 self.warn("was interrupted, and resumes on the next worker");

@@ -27,8 +27,7 @@ use crate::storage::{ActorKey, Tag};
 const PAGE: usize = 1_000;
 /// Silos hear of an erasure through the orders.
 const NOBODY: Wake<'static> = &|_, _| ();
-const IS_OWED: &str =
-    "is the undo of another job, and has not succeeded; let it run, or retry or dismiss it if it has failed";
+const IS_OWED: &str = "is the compensation of another job, and has not succeeded; let it run, or retry or dismiss it if it has failed";
 
 /// What an erasure concerns.
 #[derive(Default, Serialize)]
@@ -55,8 +54,10 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
         let mut rows = reads::open_rows(link, actor).await?;
         let name = || format!("{}/{}", actor.actor_type, actor.actor_id);
         if let Some(open) = rows.iter().find(|row| row.state.has_undos) {
-            let problem =
-                format!("its job {} has steps that it may have to undo; cancel that, or let it end", open.id);
+            let problem = format!(
+                "its job {} has steps that it may have to compensate; cancel that, or let it end",
+                open.id
+            );
             return Err(Error::invalid("actor", name(), &problem));
         }
         if !is_stored
@@ -65,7 +66,7 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
             return Err(Error::invalid(
                 "actor",
                 name(),
-                "an undo still waits for it; see `quark messages list`",
+                "a compensation still waits for it; see `quark messages list`",
             ));
         }
         rows.extend(reads::rows_of(link, actor, Stage::Ended).await?);
@@ -128,7 +129,7 @@ pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Resul
         return refused(&format!("is a child, and its parent has its result too; forget {}", parent.job));
     }
     if !job.status().has_ended() && job.history().has_undos {
-        return refused("has steps that it may have to undo; cancel it, or let it end");
+        return refused("has steps that it may have to compensate; cancel it, or let it end");
     }
     if is_owed_undo(job.row()) {
         return refused(IS_OWED);

@@ -66,7 +66,9 @@ pub(crate) async fn obstacle(link: &StoreLink, job: &StoredJob, is_forced: bool)
                 return Err(Error::new(ErrorKind::Overloaded, message));
             }
             if row.record().has_sent_undos && !is_forced {
-                return needs_force(&format!("would fail again, because its child {child} has sent undos"));
+                return needs_force(&format!(
+                    "would fail again, because its child {child} has sent compensations"
+                ));
             }
             if row.history().cleaned_up.is_some() && !is_forced {
                 return needs_force(&format!("would fail again, because its child {child} has cleaned up"));

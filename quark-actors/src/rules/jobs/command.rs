@@ -108,9 +108,8 @@ impl Skipped {
 impl Command<'_> {
     /// Returns the stages of the other jobs that it must see.
     pub(crate) fn stages(&self, job: &StoredJob) -> &'static [Stage] {
-        let may_meet = job.if_exists() != IfExists::Queue;
         match self {
-            Self::Start { .. } | Self::Admit(_) if may_meet => &Stage::OPEN,
+            Self::Start { .. } if job.if_exists() != IfExists::Queue => &Stage::OPEN,
             Self::Change(change) if change.spares_newer(job) => &Stage::ALL,
             Self::Change(Change::Erase(_)) => &[Stage::Ended],
             _ => &[],
@@ -133,7 +132,7 @@ impl Change<'_> {
             Self::Cancel { .. } if job.status().has_ended() => return Err(Skipped::HasEnded),
             Self::Cancel { .. } if job.row().verdict.is_some() => "is cancelled already",
             Self::Cancel { is_forced: false } if job.row().start.sender.has_undos() => {
-                "is the undo of another job; --force cancels it anyway"
+                "is the compensation of another job; --force cancels it anyway"
             }
             Self::Cancel { .. } => return Ok(job.rows(vec![job.cancelled(verdicts::BY_CALLER)])),
             Self::Resume { .. } if !job.is_held() => "is not held",
@@ -155,7 +154,7 @@ impl Change<'_> {
             _ if !job.progress().run_again_as.is_empty() => "was run again already",
             _ if job.body().parent.is_some() => "is a child, which follows its parent",
             Self::Retry { .. } if job.progress().has_sent_undos => {
-                "has sent undos, so it can only be run again"
+                "has sent compensations, so it can only be run again"
             }
             Self::Retry { .. } if job.history().cleaned_up.is_some() => {
                 "has cleaned up, so it can only be run again"

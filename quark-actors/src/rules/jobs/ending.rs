@@ -42,7 +42,7 @@ const UNDOS: (usize, usize) = (1_000, 2 << 20);
 /// The least time for which a job is remembered whose end has started a failure handler.
 const FOR_HANDLER: Duration = Duration::from_secs(72 * 3600);
 const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
-const HAS_DOUBTS: &str = "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`";
+const HAS_DOUBTS: &str = "a job has ended, and nobody knows whether these steps with a compensation have taken effect; see `quark jobs show`";
 
 fn has_hook(context: &TypeContext) -> bool {
     context.options().methods.iter().any(|(name, _)| name == ON_JOB_END)

@@ -169,7 +169,8 @@ impl JobRecord {
             }
             _ if !self.run_again_as.is_empty() => format!("was run again as {}", self.run_again_as),
             _ if self.has_sent_undos => {
-                "has sent undos, so it cannot go on; start a new job with `quark jobs run-again`".to_owned()
+                "has sent compensations, so it cannot go on; start a new job with `quark jobs run-again`"
+                    .to_owned()
             }
             _ if self.history.cleaned_up.is_some() => {
                 "has cleaned up, so it cannot go on; start a new job with `quark jobs run-again`".to_owned()

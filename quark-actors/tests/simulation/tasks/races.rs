@@ -167,7 +167,7 @@ impl Starter<'_> {
                     result = Ok(job.result(None).await.map_err(told)?);
                 }
                 Err(error)
-                    if error.message().contains("has sent undos")
+                    if error.message().contains("has sent compensations")
                         && !matches!(winner, Some(TRANSFER | DEADLINE)) => {}
                 Err(error) => return Err(told(error)),
             }

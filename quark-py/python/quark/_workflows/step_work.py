@@ -242,7 +242,7 @@ class Work:
             try:
                 self.undo.give(step, result if self.unfit else results.read(name, data))
             except Exception as error:
-                text = f"the undo cannot be stored: {problem(error)}"
+                text = f"the compensation cannot be stored: {problem(error)}"
                 if self.unfit is None:
                     raise Unstorable(text) from error
                 self.unfit += f"; also, {text}"
