@@ -5,6 +5,8 @@ import collections
 import contextlib
 import os
 import re
+import subprocess
+import sys
 import time
 from datetime import datetime, timezone
 
@@ -432,6 +434,74 @@ async def test_a_job_reads_no_more_rows_if_its_id_has_more_delayed_ones(server, 
             rows.append(server.count("rows", "(jobs|delays)_of_actor"))
     server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
     assert 0 < rows[1] < 3 * rows[0]
+
+
+QUESTIONS = {
+    "skip": lambda task: task.using(if_exists="skip").start(),
+    "replace": lambda task: task.using(if_exists="replace").start(),
+    "signal": lambda task: task.signal("go"),
+    "last_job": quark.last_job,
+}
+
+
+@pytest.mark.parametrize("options", [{}, {"delay": 86_400}], ids=["queued", "delayed"])
+@pytest.mark.parametrize("question", QUESTIONS)
+def test_a_question_about_an_id_reads_few_of_its_open_jobs(server, starts_here, question, options):
+    task = TASKS[0].using(id=7)
+    jobs = quark.start_many(task.using(**options).prepare() for _ in range(300))
+    # It admits them.
+    assert task.using(if_exists="skip").start().id == jobs[-1].id
+    server.reset()
+    answer = QUESTIONS[question](task)
+    rows = server.count("rows", "(jobs|delays)_of_actor")
+    server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
+    assert answer is True or answer.id == jobs[-1].id
+    assert 0 < rows < 50
+
+
+async def test_last_job_reads_only_the_jobs_that_have_ended_since_the_last_start(server, starts_here):
+    task = TASKS[0].using(id=7)
+    async with server.worker(TASKS[:1]):
+        for _ in range(60):
+            await (await task.astart()).result(LIMIT)
+        overtaken = await quark.astart_many([task.using(delay=86_400).prepare() for _ in range(12)])
+        await (newest := await task.astart()).result(LIMIT)
+        for job in overtaken:
+            await job.cancel()
+        for job in overtaken:
+            with pytest.raises(quark.JobCancelled):
+                await job.result(LIMIT)
+    server.reset()
+    assert (await quark.last_job(task)).id == newest.id
+    assert 12 < server.count("rows", "jobs_of_actor") < 50
+
+
+def test_the_arrivals_of_a_line_are_read_together(server, starts_here):
+    task = TASKS[0].using(id=7)
+    quark.start_many(task.prepare() for _ in range(300))
+    server.reset()
+    task.using(if_exists="skip").start()
+    statements = server.count("calls", "read_job")
+    server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
+    assert 0 < statements < 100
+
+
+class Waiter(quark.Actor):
+    @quark.job
+    async def wait(self) -> None:
+        await quark.until("go")
+
+
+async def test_a_hint_brings_a_signal_to_a_job_that_would_look_only_after_ten_seconds(server, starts_here):
+    async with server.worker([], actors=[Waiter]) as silo:
+        job = await quark.start(silo.actor(Waiter, 7).wait)
+        waits = "SELECT count(*) FROM quark.steps WHERE job = %s"
+        await server.until("it waits", lambda: server.value(waits, job.id))
+        send = f"import quark; quark.find_job({job.id!r}).signal('go')"
+        await asyncio.to_thread(subprocess.run, [sys.executable, "-c", send], check=True)
+        server.reset()
+        await job.result(LIMIT)
+        assert server.count("calls", ORDERS) < 6
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quark_actors::host::Options;
 use quark_actors::messages::{Letter, Retry};
-use quark_actors::storage::MemoryStore;
+use quark_actors::storage::{MemoryStore, Store};
 use quark_actors::tasks::{Task, WithTasks as _};
-use quark_actors::{Beside, Blob, Clock, Result, Silo, SiloBuilder, jobs};
+use quark_actors::{Beside, Blob, Clock, Result, Silo, SiloBuilder, jobs, steps};
 
 async fn count(_: Beside<()>, data: Blob, extra: Option<usize>) -> Result<usize> {
     Ok(data.len() + extra.unwrap_or(0))
@@ -30,6 +30,21 @@ async fn a_task_may_lack_optional_arguments_and_is_forgotten_after_keep_jobs() {
     assert_eq!(job.result::<usize>(None).await.unwrap(), 2);
     clock.advance(Duration::from_secs(3600)).await;
     assert!(job.status().await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_has_just_begun_to_wait_looks_for_its_signal_in_a_store_without_hints() {
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+    let options = Options { store: Some(store.clone()), ..Options::default() };
+    let wait = async |job: Beside<()>| steps::signal::<bool, _>(&job, "go", None).await;
+    let silo = Silo::builder("a").membership("memory://signalled-tasks".parse().unwrap());
+    let silo = silo.tasks_with(options, 1, [Task::new("wait", wait)]).start().await.unwrap();
+    let job = jobs::start(&silo, Letter::task("wait", ())).await.unwrap();
+    // Time passes here only while nothing works.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(job.steps().await.unwrap().len(), 1);
+    jobs::Jobs::in_store(&store).job(job.id().clone()).signal("go", true).await.unwrap();
+    assert_eq!(job.result(Some(Duration::from_millis(200))).await, Ok(Some(true)));
 }
 
 #[tokio::test]

@@ -51,7 +51,12 @@ pub async fn settle(caller: &Caller, store: &dyn Store, clock: &Clock, timeout: 
                 (Unsettled::Queue(aside), ErrorKind::HandlerFailed, "was set aside")
             }
             Some(due) if !caller.view().has_actors(&due.actor().actor_type) => {
-                (due, ErrorKind::NoSilo, "waits, because no silo runs its type")
+                let problem = if due.is_task() {
+                    "waits, because no worker has it"
+                } else {
+                    "waits, because no silo runs its type"
+                };
+                (due, ErrorKind::NoSilo, problem)
             }
             Some(due) if began.elapsed() >= timeout => (due, ErrorKind::Timeout, "has not ended in time"),
             Some(_) => {
@@ -60,14 +65,14 @@ pub async fn settle(caller: &Caller, store: &dyn Store, clock: &Clock, timeout: 
                 continue;
             }
         };
-        let ActorKey { actor_type, actor_id } = unsettled.actor().clone();
+        let (ActorKey { actor_type, actor_id }, is_task) = (unsettled.actor().clone(), unsettled.is_task());
         match unsettled.first(queues).await? {
             Some(first) => {
                 let last = Some(&first.history().problem)
                     .filter(|last| !last.is_empty())
                     .map(|last| format!(": {last}"));
                 let (method, last) = (first.method(), last.unwrap_or_default());
-                let what = if first.body().is_task() {
+                let what = if is_task {
                     format!("the task {actor_type}")
                 } else {
                     format!("the message {method} to {actor_type}/{actor_id}")
@@ -89,6 +94,10 @@ impl Unsettled {
             Self::Queue(listed) => &listed.actor,
             Self::Job(job) => job.actor(),
         }
+    }
+
+    fn is_task(&self) -> bool {
+        matches!(self, Self::Job(job) if job.row().start.is_task)
     }
 
     async fn first(self, store: &dyn QueueStore) -> Result<Option<StoredWork>> {

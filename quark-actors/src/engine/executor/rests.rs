@@ -6,6 +6,7 @@
 //! 3. **A run that is to leave at its next step also does so once it is idle.**
 //! 4. **A thread that has got a new error from a step may only wait for the others to end**, as the destructor of a `std::future` does.
 //!    So such a run is suspended soon, which ends their waits. If the code has caught the error, its replay rests for the full time.
+//! 5. **A run that rests looks for its signals and its verdict**, because a sender that has only the store cannot wake a silo.
 
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
@@ -19,10 +20,12 @@ use crate::base::haste;
 use crate::persist::StoreLink;
 use crate::rules::runs::{Event, JobRun};
 use crate::rules::workflows::{Journal, Thread};
-use crate::storage::ActorKey;
+use crate::storage::{ActorKey, hints};
 
 /// The first pause before the host is asked again whether a run has become idle, and the longest.
 const ASKING: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(1));
+/// The first pause between two looks for a signal where no hint would tell of it, and the longest.
+const LOOKING: (Duration, Duration) = (Duration::from_millis(4), Duration::from_millis(100));
 /// The real time that a thread which the job has just started gets to take its first step. No host can see it before that.
 const NEW_THREAD: Duration = Duration::from_millis(20);
 /// The real time in which code that has caught the error of a step is expected to take its next step.
@@ -77,7 +80,27 @@ impl<'a> Rests<'a> {
                 () = self.journal().rest_ends(rest) => {}
                 () = Box::pin(self.leave_when_idle()) => self.journal().rest_ends(rest).await,
                 () = Box::pin(self.suspend_after(rest)) => self.journal().rest_ends(rest).await,
+                () = Box::pin(self.look_for_news()) => {}
             }
+        }
+    }
+
+    /// Never returns.
+    async fn look_for_news(&self) {
+        if self.clock().is_test_clock() {
+            return std::future::pending().await;
+        }
+        let (mut listener, mut pause) = (self.link.listener(), LOOKING.0);
+        listener.follow(hints::news(self.job().stored_job().id()));
+        let may_poll =
+            self.job().context().job_policy().runs_anywhere() && self.journal().rest().awaits_signal;
+        loop {
+            tokio::select! {
+                biased;
+                _ = listener.next() => {}
+                () = sleep(haste::pause(pause)), if may_poll && !listener.is_calm() => pause = LOOKING.1.min(2 * pause),
+            }
+            self.journal().doubt(false);
         }
     }
 

@@ -232,11 +232,17 @@ async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option
         return Ok(Some(message.into()));
     }
     let now = link.now().await?.shown;
-    // Those that have ended may be many, so they are read only if there is no other.
+    let fits = |job: &StoredJob| job.method() == method && job.is_known(now);
+    let last_ones = |stage| {
+        let mut newest = None;
+        reads::rows_until(link, JobQuery::LastOfActor(actor.clone(), stage), move |row| {
+            let job = StoredJob::listed(row.clone());
+            newest = newest.max(fits(&job).then_some(row.start.sent));
+            job.numbered_by().zip(newest).is_some_and(|(time, newest)| time <= newest)
+        })
+    };
     for stages in [&Stage::OPEN[..], &[Stage::Ended]] {
-        let rows =
-            reads::rows_at(link, actor, stages).await?.into_iter().filter(|row| row.start.method == method);
-        let jobs = rows.map(StoredJob::listed).filter(|job| job.is_known(now));
+        let jobs = reads::by_stages(stages, last_ones).await?.into_iter().map(StoredJob::listed).filter(fits);
         if let Some(job) = jobs.max_by_key(|job| (job.row().start.sent, job.row().number)) {
             return Ok(Some(job));
         }

@@ -165,7 +165,7 @@ fn dismissal(erases: bool, deletes_its_sender: bool, cancels: bool) -> Option<Di
 
 fn refusal(job: &str) -> Error {
     let message = format!(
-        "delete() is refused, because {job} has steps that it may have to undo; delete the actor in on_job_end, or in the last turn of that job"
+        "delete() is refused, because {job} has steps that it may have to compensate; delete the actor in on_job_end, or in the last turn of that job"
     );
     Error::new(ErrorKind::InvalidArgument, message).with_delivered(Delivered::No)
 }

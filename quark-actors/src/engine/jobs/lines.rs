@@ -4,14 +4,15 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::try_join_all;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::time::{Instant, sleep};
 
 use super::reads;
 use crate::engine::wakeup::{Receivers, Wake, Wakeup};
+use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
-use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::{Change, Command, JobId, Line, Skipped, StoredJob, Way};
 use crate::rules::runs::QueuedMessage;
 use crate::storage::ActorKey;
@@ -23,8 +24,8 @@ use crate::values::start_options::IfExists;
 const MAX_OWN_MESSAGES: usize = 1_000;
 /// The number of delayed jobs from which a start that meets no other job leaves the arrivals of its line to a worker.
 const MANY_DELAYED: usize = 16;
-/// The size of the first page of delayed jobs, and of the largest.
-const DELAYS_AT_ONCE: (usize, usize) = (8, 1_000);
+/// The number of arrivals that are read together, with their arguments.
+const ARRIVALS_AT_ONCE: usize = 20;
 /// The longest pause before a long line is read again, while somebody else takes it in.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
@@ -151,15 +152,19 @@ async fn admit(
         let mut line = Line::new(rows, now).without(ending);
         loop {
             let (first, began) = (line.next_to_take_in().cloned(), Instant::now());
-            while let Some(id) = line.next_arrival()
-                && let Some(arrival) = reads::load(link, &id).await?
-            {
+            let mut loaded = Vec::<StoredJob>::new();
+            while let Some(id) = line.next_arrival() {
+                if loaded.iter().all(|job| *job.id() != id) {
+                    let reads = line.arrivals().take(ARRIVALS_AT_ONCE).map(|id| reads::load(link, id));
+                    loaded = try_join_all(Vec::from_iter(reads)).await?.into_iter().flatten().collect();
+                }
+                let Some(arrival) = loaded.iter().find(|job| *job.id() == id) else { break };
                 if !is_whole && arrival.body().if_exists() != IfExists::Queue {
                     is_whole = true;
                     continue 'read;
                 }
-                read_predecessor(link, &mut line, &arrival).await?;
-                drop(line.apply(&arrival, &Command::Admit(keep_jobs)));
+                read_predecessor(link, &mut line, arrival).await?;
+                drop(line.apply(arrival, &Command::Admit(keep_jobs)));
             }
             let (is_full, next, (rows, joined)) = (line.is_full(), line.next_due(), line.take_rows());
             let joined = joined.map(|job| Wakeup::of_due(&job, false));
@@ -181,16 +186,13 @@ async fn admit(
 
 /// Returns the arrivals of a line, and its delayed jobs up to one that is not due, with the time by which it has judged that.
 async fn due_part(link: &StoreLink, actor: &ActorKey) -> Result<(Vec<JobRow>, SystemTime)> {
-    let (mut pages, mut rows) = (JobPages::of(link, JobQuery::Delays(actor.clone())), Vec::new());
-    loop {
-        let page = pages.next((3 * rows.len()).clamp(DELAYS_AT_ONCE.0, DELAYS_AT_ONCE.1)).await?;
-        let now = link.now().await?.shown;
-        let is_enough = page.as_ref().is_none_or(|page| page.iter().any(|row| Line::joins_after(row, now)));
-        rows.extend(page.into_iter().flatten());
-        if is_enough {
-            return Ok((rows, now));
-        }
-    }
+    let mut now = link.now().await?.shown;
+    let is_not_due = |row: &JobRow| {
+        now = link.estimated_time().unwrap_or(now);
+        Line::joins_after(row, now)
+    };
+    let rows = reads::rows_until(link, JobQuery::Delays(actor.clone()), is_not_due).await?;
+    Ok((rows, now))
 }
 
 async fn has_changed(link: &StoreLink, job: &StoredJob) -> Result<bool> {
@@ -219,9 +221,14 @@ pub(crate) async fn plan(
     job: &StoredJob,
     command: &Command<'_>,
 ) -> Result<std::result::Result<(Rows, JobId), Skipped>> {
-    let rows = reads::rows_at(link, job.actor(), command.stages(job)).await?;
-    let mut line = Line::new(rows, link.now().await?.shown);
-    if matches!(command, Command::Start { .. }) {
+    let (is_start, now) = (matches!(command, Command::Start { .. }), link.now().await?.shown);
+    let from_end = |stage| {
+        let enough = move |row: &JobRow| is_start && Line::ends_search(job, row, now);
+        reads::rows_until(link, JobQuery::LastOfActor(job.actor().clone(), stage), enough)
+    };
+    // The time of the search, so that the job which has ended it has not expired meanwhile.
+    let mut line = Line::new(reads::by_stages(command.stages(job), from_end).await?, now);
+    if is_start {
         read_predecessor(link, &mut line, job).await?;
     }
     Ok(line.apply(job, command).map(|id| (line.take_rows().0, id)))

@@ -8,13 +8,15 @@ use quark_core::Result;
 
 use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::{JobId, StoredJob};
-use crate::rules::workflows::{Entries, Entry, EntryKind, StepPath};
+use crate::rules::workflows::{Entries, Entry, EntryKind};
 use crate::storage::ActorKey;
 use crate::storage::commit::{Commit, RecordChange, RowChange};
-use crate::storage::jobs::{JobChange, JobQuery, JobRow, Stage};
+use crate::storage::jobs::{EntryKey, JobChange, JobQuery, JobRow, Stage};
 
-/// The number of entries that are read at a time.
+/// The number of entries or jobs that are read at a time.
 const PAGE: usize = 1_000;
+/// The same for the first page of a search that usually ends soon.
+const FIRST_PAGE: usize = 8;
 /// An id may lead to the first start of its key, and that to the job which its `if_exists` has met.
 const MAX_ALIASES: usize = 2;
 
@@ -47,11 +49,19 @@ pub(crate) async fn open_rows(link: &StoreLink, actor: &ActorKey) -> Result<Vec<
     rows_at(link, actor, &Stage::OPEN).await
 }
 
-/// Returns its jobs at these stages. One that passes from one to the next meanwhile is there once.
+/// Returns its jobs at these stages.
 pub(crate) async fn rows_at(link: &StoreLink, actor: &ActorKey, stages: &[Stage]) -> Result<Vec<JobRow>> {
+    by_stages(stages, |stage| rows_of(link, actor, stage)).await
+}
+
+/// Joins what is read at each of these stages. A job that passes from one to the next meanwhile is there once.
+pub(crate) async fn by_stages<F: Future<Output = Result<Vec<JobRow>>>>(
+    stages: &[Stage],
+    read: impl Fn(Stage) -> F,
+) -> Result<Vec<JobRow>> {
     let mut all = Vec::<JobRow>::new();
     for stage in stages {
-        let later = rows_of(link, actor, *stage).await?;
+        let later = read(*stage).await?;
         if !all.is_empty() {
             let passed: HashSet<_> = later.iter().map(|row| row.id.message()).collect();
             all.retain(|row| !passed.contains(&row.id.message()));
@@ -59,6 +69,23 @@ pub(crate) async fn rows_at(link: &StoreLink, actor: &ActorKey, stages: &[Stage]
         all.extend(later);
     }
     Ok(all)
+}
+
+/// Returns the rows of a query up to the page with one that is `enough`. The first page is small.
+pub(crate) async fn rows_until(
+    link: &StoreLink,
+    query: JobQuery,
+    mut enough: impl FnMut(&JobRow) -> bool,
+) -> Result<Vec<JobRow>> {
+    let (mut pages, mut rows) = (JobPages::of(link, query), Vec::new());
+    while let Some(page) = pages.next((3 * rows.len()).clamp(FIRST_PAGE, PAGE)).await? {
+        let is_enough = page.iter().any(&mut enough);
+        rows.extend(page);
+        if is_enough {
+            break;
+        }
+    }
+    Ok(rows)
 }
 
 /// Returns the change that has a job look again which waits for another state of this actor.
@@ -110,10 +137,11 @@ pub(crate) async fn has_steps(link: &StoreLink, job: &StoredJob) -> Result<bool>
         return Ok(job.history().has_steps);
     }
     // Few entries are signals, or those of the job itself.
-    let (mut after, signal) = (0, EntryKind::Signal.key(&StepPath::default()).kind);
+    let mut after = 0;
     loop {
         let page = link.read_entries(job.id().clone(), after, 4).await?;
-        let has_step = page.iter().any(|(_, entry)| !entry.key.name.is_empty() && entry.key.kind != signal);
+        let has_step =
+            page.iter().any(|(_, entry)| !entry.key.name.is_empty() && entry.key.kind != EntryKey::SIGNAL);
         match page.get(3) {
             Some((last, _)) if !has_step => after = *last,
             _ => return Ok(has_step),

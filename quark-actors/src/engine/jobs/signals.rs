@@ -16,6 +16,7 @@ use crate::persist::StoreLink;
 use crate::rules::jobs::{Change, JobId, KnownSignals, Skipped, StoredJob};
 use crate::rules::workflows::{Entries, MAX_UNREAD, Signal, SignalTally, job_of_signal_key};
 use crate::storage::ActorKey;
+use crate::storage::jobs::{JobQuery, JobRow, Stage};
 use crate::storage::transactions::HandedSignal;
 
 /// Stores a signal after those of committed transactions. Returns the job, and false if that has ended without the signal.
@@ -188,13 +189,15 @@ async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wak
 /// Returns the oldest job of a task and an id that has neither ended nor expired, and has no verdict.
 pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -> Result<Option<StoredJob>> {
     lines::take_in(link, actor, wake).await?;
-    let mut open = reads::open_rows(link, actor).await?;
+    let now = link.now().await?.shown;
+    let goes_on =
+        |row: &JobRow| row.verdict.is_none() && StoredJob::listed(row.clone()).expiry_verdict(now).is_none();
+    let first = |stage| reads::rows_until(link, JobQuery::OfActor(actor.clone(), stage), goes_on);
+    let mut open = reads::by_stages(&Stage::OPEN, first).await?;
     if open.is_empty() {
         // The stages are read one by one. In between, a job may have started its successor and ended.
-        open = reads::open_rows(link, actor).await?;
+        open = reads::by_stages(&Stage::OPEN, first).await?;
     }
-    let now = link.now().await?.shown;
-    let open = open.into_iter().filter(|row| row.verdict.is_none()).map(StoredJob::listed);
-    let open = open.filter(|job| job.expiry_verdict(now).is_none());
+    let open = open.into_iter().filter(goes_on).map(StoredJob::listed);
     Ok(open.min_by_key(|job| (job.row().state.is_delayed, job.row().number)))
 }

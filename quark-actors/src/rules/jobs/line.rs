@@ -14,6 +14,7 @@
 //! 10. **The successor of a job that is cancelled is cancelled too**: as it comes, or else by the end of that job. The start
 //!     of a successor requires that its predecessor has got no verdict since it was read, so that none passes between the two.
 //! 11. **One read of a line serves many commits**, as long as each is stored. All of them decide as of the time of that read.
+//! 12. **A start leads to the last job that fits**, so it reads each stage from its end, and only as far as such a job.
 
 mod members;
 
@@ -75,6 +76,20 @@ fn aliased(new: &StoredJob, job: &JobId, now: SystemTime) -> [RowChange; 2] {
     [new.added(Way::InLine), ended.written()]
 }
 
+/// Returns true if a start with `skip` or `replace` may lead to this admitted job.
+fn may_lead(job: &StoredJob, other: &StoredJob) -> bool {
+    let JobRow { state, start, .. } = other.row();
+    let fits = match job.body().if_exists() {
+        IfExists::Replace => {
+            !state.was_claimed
+                && or_json(&start.encoding) == or_json(&job.body().encoding)
+                && (other.is_successor() || job.predecessor().is_none())
+        }
+        _ => job.predecessor().as_ref() != Some(other.id()),
+    };
+    fits && other.method() == job.method() && !other.is_owed() && !other.has_passed(job)
+}
+
 pub(crate) struct Line {
     /// By their numbers, as the changes so far leave them. They lack their arguments.
     jobs: Members,
@@ -112,6 +127,12 @@ impl Line {
     pub(crate) fn joins_after(row: &JobRow, now: SystemTime) -> bool {
         let may_join = |job: StoredJob| !job.is_incomplete() && !job.is_held_before_its_code();
         row.due() > Some(now) && row.verdict.is_none() && may_join(StoredJob::listed(row.clone()))
+    }
+
+    /// Returns true if a start with `skip` or `replace` would lead to this open job, and so needs none with a lower number.
+    pub(crate) fn ends_search(job: &StoredJob, row: &JobRow, now: SystemTime) -> bool {
+        let alone = Self::new(vec![row.clone()], now);
+        alone.jobs.first_expired().is_none() && alone.jobs.admitted().any(|other| may_lead(job, other))
     }
 
     /// Leaves out a job that is about to end.
@@ -159,9 +180,13 @@ impl Line {
         None
     }
 
+    pub(crate) fn arrivals(&self) -> impl Iterator<Item = &JobId> {
+        self.jobs.arrivals().map(StoredJob::id)
+    }
+
     /// Returns the first arrival, or the delayed job that joins the order before it.
     pub(crate) fn next_to_take_in(&self) -> Option<&StoredJob> {
-        let arrival = self.jobs.first_arrival();
+        let arrival = self.jobs.arrivals().next();
         let until = arrival.map_or(self.now, |arrival| arrival.row().start.sent.min(self.now));
         self.jobs.first_to_join(until).or(arrival)
     }
@@ -178,7 +203,7 @@ impl Line {
 
     /// Returns the time from which an arrival is to be admitted, or a delayed job to join.
     pub(crate) fn next_due(&self) -> Option<SystemTime> {
-        self.jobs.first_arrival().map(|_| SystemTime::UNIX_EPOCH).or(self.jobs.first_delay_end())
+        self.jobs.arrivals().next().map(|_| SystemTime::UNIX_EPOCH).or(self.jobs.first_delay_end())
     }
 
     /// Returns the rows of the changes so far, and the first job that they let join the order. Further changes presume that they are stored.
@@ -238,21 +263,11 @@ impl Line {
     /// Carries out the `if_exists` of a job. Returns the one that runs in its place.
     fn meet(&mut self, job: &StoredJob) -> Option<JobId> {
         self.cancel_expired();
-        let is_alike =
-            |other: &&StoredJob| other.method() == job.method() && !other.is_owed() && !other.has_passed(job);
-        let alike = || self.jobs.admitted().filter(is_alike);
-        let other = match job.body().if_exists() {
-            IfExists::Queue => return None,
-            // Only its own row tells whether an undo has succeeded.
-            _ if job.is_owed() || self.has_cancelled_predecessor(job) => return None,
-            IfExists::Skip => alike().rfind(|other| job.predecessor().as_ref() != Some(other.id())),
-            IfExists::Replace => alike().rfind(|other| {
-                let JobRow { state, start, .. } = other.row();
-                !state.was_claimed
-                    && or_json(&start.encoding) == or_json(&job.body().encoding)
-                    && (other.is_successor() || job.predecessor().is_none())
-            }),
-        };
+        // Only its own row tells whether an undo has succeeded.
+        if job.body().if_exists() == IfExists::Queue || job.is_owed() || self.has_cancelled_predecessor(job) {
+            return None;
+        }
+        let other = self.jobs.admitted().rfind(|other| may_lead(job, other));
         let Some(other) = other.cloned() else {
             self.rows.require(Condition::Job(JobCondition::NoneAfter(self.last_number)));
             return None;

@@ -269,6 +269,17 @@ impl StoredJob {
         self.is_successor() && self.progress.predecessor == job.message().to_string()
     }
 
+    /// Returns a time by which it has got its number, and so one by which all jobs with lower numbers were started.
+    pub(crate) fn numbered_by(&self) -> Option<SystemTime> {
+        let JobRow { start, state, .. } = self.row();
+        match state.stage() {
+            Stage::Ended => state.ended,
+            _ if state.retries > 0 || state.was_claimed => None,
+            Stage::Delayed => Some(start.sent),
+            Stage::Ordered => state.wakes.max(Some(start.sent)),
+        }
+    }
+
     /// Returns true for an arrival, and for a job beside which there may be some.
     pub(crate) fn may_meet_arrivals(&self) -> bool {
         Phase::of(&self.row) == Phase::Arrived

@@ -93,7 +93,7 @@ const KINDS: [&str; 19] = [
     "mark",
     "handled",
     "dismissed",
-    "signal",
+    EntryKey::SIGNAL,
     "pause",
     "decided",
     "requests",

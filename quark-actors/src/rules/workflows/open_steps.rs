@@ -87,6 +87,7 @@ pub(crate) struct Rest {
     /// The end of that pause, and the failure that precedes it.
     pub(crate) pause: Option<(SystemTime, String)>,
     pub(crate) thread: Thread,
+    pub(crate) awaits_signal: bool,
     /// The number of its waits if all are for the children of one [group](Wait::group), and otherwise 0.
     pub(crate) children_of_group: u32,
 }
@@ -598,6 +599,7 @@ impl OpenSteps {
                 (rest.step, rest.pause) = (Some(step.path.clone()), wait.until.zip(wait.failure.clone()));
             }
             rest.thread = rest.thread.max(wait.thread);
+            rest.awaits_signal |= wait.signal.is_some();
         }
         // A halted step may go on after only some of the children.
         let is_one_group = groups.iter().all(|group| group.is_some() && *group == groups[0])

@@ -8,7 +8,7 @@ use quark_core::Text;
 /// Names an entry within its job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EntryKey {
-    /// A word in small letters. A store knows only [`VERDICT`](Self::VERDICT) and [`CHILD`](Self::CHILD).
+    /// A word in small letters. A store knows only those that this type names.
     pub kind: Text,
     /// The step behind its outer steps, a line for each; empty for the job itself.
     pub name: Text,
@@ -19,6 +19,8 @@ impl EntryKey {
     pub const VERDICT: Self = Self { kind: Text::const_new("verdict"), name: Text::const_new("") };
     /// The kind of the outcome of a child.
     pub const CHILD: &str = "child";
+    /// The kind of a signal.
+    pub const SIGNAL: &str = "signal";
 
     /// Returns the kind, a space and the name.
     pub(in crate::storage) fn joined(&self) -> String {

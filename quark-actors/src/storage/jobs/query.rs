@@ -15,6 +15,8 @@ use crate::storage::ActorKey;
 pub enum JobQuery {
     /// The jobs of an actor at one stage, by their [numbers](JobRow::number).
     OfActor(ActorKey, Stage),
+    /// The same, with the highest number first.
+    LastOfActor(ActorKey, Stage),
     /// The delayed jobs of an actor, by the times at which they are [due](JobRow::due) and then by their numbers. Those without such a
     /// time are left out.
     Delays(ActorKey),

@@ -94,6 +94,11 @@ impl Jobs {
                 let first = after.map_or(0, |after| after.number + 1);
                 self.of_actor(actor, *stage, first).take(most).cloned().collect()
             }
+            JobQuery::LastOfActor(actor, stage) => {
+                let place = |number| (actor.clone(), *stage, number);
+                let ids = self.by_number.range(place(0)..place(after.map_or(u64::MAX, |after| after.number)));
+                ids.rev().take(most).map(|(_, id)| self.jobs[id].whole.row.clone()).collect()
+            }
             JobQuery::Delays(actor) => {
                 let due = after.and_then(|after| after.due).unwrap_or(SystemTime::UNIX_EPOCH);
                 let later =

@@ -180,7 +180,11 @@ async fn find(
     let due = after.and_then(|after| after.due).map_or(-1, to_millis);
     let rows = match query {
         JobQuery::OfActor(actor, stage) => {
-            store.stages.read(actor, StageLookup { stage, after: number, most }).await
+            store.stages.read(actor, StageLookup { stage, is_reversed: false, after: number, most }).await
+        }
+        JobQuery::LastOfActor(actor, stage) => {
+            let after = after.map_or(i64::MAX, |_| number);
+            store.stages.read(actor, StageLookup { stage, is_reversed: true, after, most }).await
         }
         JobQuery::Delays(actor) => store.delays.read(actor, DelayLookup { due, number, most }).await,
         JobQuery::OfActors { actor_type, id_prefix } => {

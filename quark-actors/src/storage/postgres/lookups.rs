@@ -161,18 +161,20 @@ impl Lookup for JobLookup {
 /// Asks for a page of the jobs at one stage.
 pub(super) struct StageLookup {
     pub(super) stage: Stage,
+    pub(super) is_reversed: bool,
     pub(super) after: i64,
     pub(super) most: i64,
 }
 
 impl Lookup for StageLookup {
     const SQL: &str = "SELECT quark.packed(j, false), nth::int4
-        FROM unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_stage, after, most, nth),
-        quark.jobs_of_actor($1, a_type, a_id, its_stage, after, most) j";
+        FROM unnest($2, $3, $4, $5, $6, $7) WITH ORDINALITY q (a_type, a_id, its_stage, is_reversed, after, most, nth),
+        quark.jobs_of_actor($1, a_type, a_id, its_stage, is_reversed, after, most) j";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![
             column(batch, |(_, lookup)| lookup.stage.as_str()),
+            column(batch, |(_, lookup)| lookup.is_reversed),
             column(batch, |(_, lookup)| lookup.after),
             column(batch, |(_, lookup)| lookup.most),
         ]

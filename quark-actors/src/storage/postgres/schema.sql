@@ -434,7 +434,7 @@ CREATE OR REPLACE FUNCTION quark.read_job(cl text, a_type text, a_id text, its_i
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     IF its_id = '' THEN
-        RETURN QUERY SELECT * FROM quark.jobs_of_actor(cl, a_type, a_id, 'ordered', 0, 1);
+        RETURN QUERY SELECT * FROM quark.jobs_of_actor(cl, a_type, a_id, 'ordered', false, 0, 1);
     ELSE
         RETURN QUERY SELECT * FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id;
     END IF;
@@ -453,12 +453,18 @@ CREATE OR REPLACE FUNCTION quark.open_jobs(cl text, a_type text, a_id text) RETU
     UNION ALL SELECT * FROM quark.plain_job(cl, a_type, a_id) WHERE stage <> 'ended'
 $$;
 
-CREATE OR REPLACE FUNCTION quark.jobs_of_actor(cl text, a_type text, a_id text, its_stage text, after int8, most int8)
+CREATE OR REPLACE FUNCTION quark.jobs_of_actor(cl text, a_type text, a_id text, its_stage text, is_reversed bool, after int8, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
+    IF is_reversed THEN
+        RETURN QUERY (SELECT * FROM quark.job
+            WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage::"char" AND NOT is_plain AND number < after
+            ORDER BY number DESC LIMIT most)
+        UNION ALL (SELECT * FROM quark.plain_job(cl, a_type, a_id) WHERE stage = its_stage::"char" AND number < after)
+        ORDER BY number DESC LIMIT most;
     -- Most actors cannot have a plain job, and are spared the search for it.
-    IF quark.half_of_job(a_id) IS NULL THEN
+    ELSIF quark.half_of_job(a_id) IS NULL THEN
         RETURN QUERY SELECT * FROM quark.job
         WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage::"char" AND NOT is_plain AND number > after
         ORDER BY number LIMIT most;

@@ -271,6 +271,17 @@ impl<'a> Jobs<'a> {
                 let prefix = job_format::stage_prefix(actor, *stage);
                 (&vec![actor.partition()], [format!("[{prefix}"), format!("({prefix}:")])
             }
+            JobQuery::LastOfActor(actor, stage) => {
+                let (partition, prefix) = (actor.partition(), job_format::stage_prefix(actor, *stage));
+                let end = after.map_or_else(|| format!("{prefix}:"), |(_, entry)| entry);
+                let index = format::partition_key(self.cluster, partition, JOB_INDEX);
+                let list =
+                    self.connection.read(vec![listing::last_between(&index, &prefix, &end, most)]).await?;
+                let entries = self.connection.answers().strings(&list[0])?.into_iter();
+                return Ok(entries
+                    .map(|entry| (partition, String::from_utf8_lossy(entry).into_owned()))
+                    .collect());
+            }
             JobQuery::Delays(actor) => {
                 let prefix = job_format::delay_prefix(actor);
                 (&vec![actor.partition()], [format!("[{prefix}"), format!("({prefix}:")])
@@ -462,7 +473,9 @@ type Place = (u16, String);
 /// Returns `None` if the job is not in the query's part of the index.
 fn place(query: &JobQuery, job: &JobCursor) -> Option<Place> {
     let entry = match query {
-        JobQuery::OfActor(..) | JobQuery::OfActors { .. } => job_format::stage_entry(job),
+        JobQuery::OfActor(..) | JobQuery::LastOfActor(..) | JobQuery::OfActors { .. } => {
+            job_format::stage_entry(job)
+        }
         JobQuery::Delays(_) => job_format::delay_entry(job)?,
         JobQuery::Due { .. } => job_format::due_entry(job)?,
         JobQuery::Newest { .. } => job_format::age(job),

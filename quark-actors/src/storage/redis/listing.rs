@@ -68,6 +68,12 @@ pub(super) fn first_of(index: &str, letter: char) -> RedisCommand {
     command.arg("LIMIT").arg("0").arg("1")
 }
 
+/// Returns the command that reads an index backwards, from before `end` down to `start`.
+pub(super) fn last_between(index: &str, start: &str, end: &str, most: usize) -> RedisCommand {
+    let command = RedisCommand::new("ZRANGE").arg(index).arg(format!("({end}")).arg(format!("[{start}"));
+    command.arg("BYLEX").arg("REV").arg("LIMIT").arg("0").arg(limit(most).to_string())
+}
+
 /// Returns a count that Redis and Lua take for what it is.
 pub(super) fn limit(count: usize) -> u32 {
     count.try_into().unwrap_or(u32::MAX)

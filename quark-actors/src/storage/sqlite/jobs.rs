@@ -46,6 +46,9 @@ const ROW: &str = select!("INDEXED BY job_id WHERE cluster = ?1 AND type = ?2 AN
 const OF_ACTOR: &str = select!(
     "INDEXED BY job_order WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND stage = ?4 AND number > ?5 ORDER BY number"
 );
+const LAST_OF_ACTOR: &str = select!(
+    "INDEXED BY job_order WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND stage = ?4 AND number < ?5 ORDER BY number DESC"
+);
 const DELAYS: &str = select!(
     "INDEXED BY job_delay WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND stage = 'delayed' AND coalesce(due_ms, ready_ms, routed_ms) >= ?4
     AND (coalesce(due_ms, ready_ms, routed_ms), number) > (?4, ?5) ORDER BY coalesce(due_ms, ready_ms, routed_ms), number"
@@ -174,6 +177,14 @@ impl<'a> Jobs<'a> {
         match query {
             JobQuery::OfActor(actor, stage) => {
                 self.of_actor(actor, *stage, after.map_or(0, |after| after.number), most)
+            }
+            JobQuery::LastOfActor(ActorKey { actor_type, actor_id }, stage) => {
+                let before = after.map_or(i64::MAX, |after| after.number.cast_signed());
+                self.rows(
+                    LAST_OF_ACTOR,
+                    (self.cluster, &**actor_type, &**actor_id, stage.as_str(), before),
+                    most,
+                )
             }
             JobQuery::Delays(actor) => {
                 let due = after.and_then(|after| after.due).map_or(0, to_millis);

@@ -243,6 +243,16 @@ impl CheckJobs<'_> {
         self.has_order(actor, &[d, late], "after the first job was forgotten").await?;
         let found = self.find(&JobQuery::OfActor(actor.clone(), Stage::Ended), 2).await?;
         ensure!(found == [self.row(b).await?] && !found[0].is_first, "the ended jobs are {found:?}");
+        let added = [(); 3].map(|()| job_of(actor));
+        for job in &added {
+            self.change(job, start()).await?;
+        }
+        for stage in [Stage::Delayed, Stage::Ordered, Stage::Ended] {
+            let mut backwards = self.find(&JobQuery::LastOfActor(actor.clone(), stage), 2).await?;
+            backwards.reverse();
+            let forwards = self.find(&JobQuery::OfActor(actor.clone(), stage), 2).await?;
+            ensure!(backwards == forwards, "from its end, the stage {stage:?} has {backwards:?}");
+        }
         Ok(())
     }
 

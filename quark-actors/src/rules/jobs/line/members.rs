@@ -62,8 +62,8 @@ impl Members {
         self.admitted.iter().map(|place| &self.jobs[place])
     }
 
-    pub(super) fn first_arrival(&self) -> Option<&StoredJob> {
-        self.arrived.first().map(|place| &self.jobs[place])
+    pub(super) fn arrivals(&self) -> impl Iterator<Item = &StoredJob> {
+        self.arrived.iter().map(|place| &self.jobs[place])
     }
 
     pub(super) fn first_expired(&self) -> Option<&StoredJob> {
