@@ -39,6 +39,10 @@ async def timeout(awaitable, seconds):
         await awaitable
 
 
+async def hang() -> None:
+    await asyncio.Event().wait()
+
+
 async def in_step() -> None:
     await quark.until("accepted")
 
@@ -50,6 +54,7 @@ WAITS = {
     "gather": lambda: asyncio.gather(quark.sleep("accepted", DAY)),
     "outer step": lambda: quark.step("outer", in_step),
     "race": lambda: quark.race("accepted", quark.until("yes"), quark.until("no")),
+    "race of steps": lambda: quark.race("accepted", quark.step("one", hang), quark.step("other", hang)),
 }
 
 
@@ -91,9 +96,6 @@ async def test_a_timer_holds_the_job_before_that_has_waited_for_long(timer):
 
 @pytest.mark.parametrize("timer", TIMERS)
 async def test_a_timer_around_a_plain_step_beside_a_wait_holds_nothing(quark_cluster, timer):
-    async def hang() -> None:
-        await asyncio.Event().wait()
-
     @quark.task
     async def offer() -> None:
         answer = create_task(quark.sleep("answer", DAY))
@@ -160,3 +162,23 @@ async def test_children_that_are_handled_as_they_end_hold_nothing(quark_cluster,
         job = await all_days.astart()
         await quark_cluster.advance(days=4.5)
         assert (await job.status(), effects) == ("done", ["1", "2", "3"])
+
+
+async def test_races_of_steps_that_are_handled_as_they_end_hold_nothing():
+    first_is_handled = asyncio.Event()
+
+    async def wait_for_first() -> None:
+        await first_is_handled.wait()
+
+    @quark.task
+    async def fetch() -> None:
+        fast = create_task(quark.race("fast", quark.step("mirror", effect, "fetched")))
+        slow = create_task(quark.race("slow", quark.step("mirror", wait_for_first)))
+        await asyncio.wait([fast, slow], return_when=FIRST_COMPLETED)
+        await quark.step("handle", effect, "handled")
+        first_is_handled.set()
+        await slow
+
+    async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", tasks=[fetch]):
+        await (await fetch.astart()).result(LIMIT)
+    assert effects == ["fetched", "handled"]

@@ -176,6 +176,11 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
     def _waits(self) -> bool:
         return self._is_wait or self._plan.kind == "child"
 
+    @property
+    def _refuses_timers(self) -> bool:
+        """A timer would end any race without a decision, and so without compensations."""
+        return self._waits or self._plan.kind == "race"
+
     def __bool__(self) -> bool:
         """`if quark.until(…):` would go on without the wait."""
         problem = f"{self._plan.name!r} is used as a condition, but has not run; await it, or end it with .blocking()"
@@ -263,7 +268,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                     self._level.enter_race(task, _new_races)
                 if self._waits:
                     self._level.waits[task] = OpenWait(self._plan.name, self._plan.kind)
-                    task.get_loop().call_soon(self._look_for_timer, task, context=contextvars.Context())
+                if self._refuses_timers:
+                    task.get_loop().call_soon(self._look_for_timer, task, step, context=contextvars.Context())
                 report: _Report = False
                 while True:
                     waiting = step.next(to_loop, report)
@@ -293,12 +299,12 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
             raise _cancellation(error) from None
         await hold(self._level, reason, ends_job)
 
-    def _look_for_timer(self, task: "asyncio.Task[Any]") -> None:
+    def _look_for_timer(self, task: "asyncio.Task[Any]", step: _quark.OpenStep) -> None:
         """A replay may be about to pass the wait, and then no timer matters."""
         from .timers import timer_around
 
         level = self._level
-        if (wait := level.waits.get(task)) and wait.name == self._plan.name and not level.steps.needs_clean_up:
+        if level.step_of(task) is step and not level.steps.needs_clean_up:
             self._timer = timer_around(task, level)
             if self._timer is not None and not level.steps.is_replaying:
                 task.cancel()
@@ -308,8 +314,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         from .timers import problem_of_timer, timer_around
 
         level = self._level
-        if self._waits and not (level.job.is_cancelled or level.is_within_finished or level.steps.needs_clean_up):
-            if (line := self._timer or timer_around(task, level)) is not None:
+        if not (level.job.is_cancelled or level.is_within_finished or level.steps.needs_clean_up):
+            if self._refuses_timers and (line := self._timer or timer_around(task, level)) is not None:
                 raise Misfit(problem_of_timer(self._plan.name, line))
 
     async def _next_in_turn(self, step: _quark.OpenStep, task: "asyncio.Task[Any]", waiting: Any) -> tuple[str, Any]:

@@ -1,4 +1,4 @@
-"""Finds a timer of asyncio around a wait or a child. Its time would begin anew in each replay, so the job is held."""
+"""Finds a timer of asyncio around a wait, a child or a race. It begins anew in each replay, so the job is held."""
 
 import asyncio
 from typing import Any, Optional
@@ -22,5 +22,5 @@ def timer_around(task: "Optional[asyncio.Task[Any]]", level: Level) -> Optional[
 def problem_of_timer(name: str, line: str) -> str:
     return (
         f"a timer of asyncio at {line} limits {name!r}, but would begin anew in each replay; "
-        "use timeout= for a wait, .timeout() for a child, or quark.race with quark.sleep"
+        "use timeout= for a wait, .timeout() for a child, or quark.race with a quark.sleep branch"
     )
