@@ -179,6 +179,17 @@ async def test_the_next_job_of_an_actor_waits_for_one_that_sleeps(quark_cluster,
         await quark_cluster.advance(days=1, minutes=1)
 
 
+async def test_a_wait_that_has_not_run_is_no_condition_in_the_job_of_an_actor(silo):
+    def script(self):
+        if quark.until("paid"):
+            results.append("shipped")
+
+    Flow.script = script
+    with pytest.raises(quark.QuarkError, match=r"'paid' is used as a condition.*blocking"):
+        await (await quark.start(silo.actor(Flow, "a").run_on_thread)).result(LIMIT)
+    assert results == []
+
+
 async def test_a_wait_after_a_turn_outside_of_steps_is_warned_of_once(quark_cluster, silo, caplog):
     async def script(self):
         await self.silo.actor(Flow, "b").note("recorded")

@@ -50,7 +50,6 @@ from .step_levels import (
     effect_so_far,
     last_in_branch,
     line_of_program,
-    running_task,
 )
 from .step_options import Limit, Undo
 from .step_work import (
@@ -184,10 +183,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
     def __bool__(self) -> bool:
         """`if quark.until(…):` would go on without the wait."""
         problem = f"{self._plan.name!r} is used as a condition, but has not run; await it, or end it with .blocking()"
-        if running_task() is not None:
-            raise final(TypeError(problem))
-        warn_once(problem, "%s", problem)
-        return True
+        raise final(TypeError(problem))
 
     def if_past(self, choice: Literal["skip", "run"]) -> "Self":
         """Says what it does if it is new, and the job has not yet come to the newest step that it has stored, as in the
