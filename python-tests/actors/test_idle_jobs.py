@@ -162,16 +162,6 @@ async def test_a_thread_between_two_steps_keeps_its_run_in_memory(quark_cluster,
     await until("the second step runs", lambda: runs == ["first", "second"])
 
 
-async def test_a_change_of_the_state_outside_of_a_turn_is_reported_at_the_next_wait(quark_cluster, silo, caplog):
-    async def script(self):
-        self.state.approver = "ann"
-        await quark.sleep("year", 365 * DAY)
-
-    await start(silo, script)
-    await quark_cluster.advance(hours=1)
-    assert "has changed self.state outside of a turn" in caplog.text
-
-
 def compute() -> str:
     end = time.monotonic() + LIMIT
     runs.append("computes")

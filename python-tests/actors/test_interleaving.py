@@ -30,8 +30,7 @@ class Room(Actor[List[str]]):
 
     @interleaved
     async def read(self) -> List[str]:
-        self.state.append("only in the copy")
-        return self.state[:-1]
+        return self.state
 
     @interleaved
     async def read_at(self, event: str) -> List[Any]:

@@ -132,7 +132,7 @@ async def test_a_value_of_a_map_that_a_turn_changes_in_place_is_stored(silo: qua
     assert await room.run(script(said)) == [("joe", 0)]
 
 
-async def test_a_change_of_a_value_that_was_read_outside_of_a_turn_is_reported(silo: quark.Silo, caplog: pytest.LogCaptureFixture):
+async def test_a_change_of_a_value_that_was_read_outside_of_a_turn_fails_the_method(silo: quark.Silo):
     async def careful(room: Room) -> None:
         ann = await asyncio.create_task(room.members.get("ann"))
         ann.said += 1
@@ -147,9 +147,8 @@ async def test_a_change_of_a_value_that_was_read_outside_of_a_turn_is_reported(s
     room = silo.actor(Room, "7")
     await room.run(script(lambda room: room.members.__setitem__("ann", Member("Ann"))))
     await room.beside(script(careful))
-    assert "not stored" not in caplog.text
-    await room.beside(script(careless))
-    assert "Room.beside has changed a value of self.members outside of a turn, so the change is not stored" in caplog.text
+    with pytest.raises(quark.HandlerFailedError, match="Room.beside has changed a value of self.members outside of a turn"):
+        await room.beside(script(careless))
 
 
 async def test_a_turn_does_not_keep_the_numbers_and_texts_that_it_reads(silo: quark.Silo):

@@ -10,6 +10,7 @@ from .._runtime.errors import ActivationFailedError, CallCancelledError, Invalid
 from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
+from .._values.comparison import differs
 from .refusals import own
 
 if TYPE_CHECKING:
@@ -110,8 +111,7 @@ class View:
         self.state_reads += 1
         stored = self.job.state
         if stored != self._seen:
-            if self._encoded is not None:
-                self._check_state()
+            self._check_state()
             self._copy, self._encoded, _ = self.actor._quark_runner.state.load(stored, self.actor.upgrade)
             self._seen = stored
         return self._copy
@@ -129,24 +129,28 @@ class View:
             for value in self.actor._quark_collections.values():
                 self._values.pop(id(value), None)
 
+    def forget_copy_if_stored(self) -> None:
+        """Follows a turn that has changed the state, which may have stored the changes of the copy."""
+        with contextlib.suppress(TypeError):
+            is_changed = self._encoded is not None and self.actor._quark_runner.state.changed(self._copy, self._encoded) is not None
+            if is_changed and not differs(self._copy, self.actor._quark_state):
+                self._seen, self._encoded = NO_TURN, None
+
     def check_unchanged(self) -> None:
-        """Reports changes of the copies, which are about to be dropped."""
-        if self._encoded is not None:
-            self._check_state()
-        if self._values:
-            for watched in list(self._values.values()):
-                self._check(*watched)
+        """Refuses changes of the copies, which are about to be dropped."""
+        self._check_state()
+        for watched in list(self._values.values()) if self._values else ():
+            self._check(*watched)
 
     def _check_state(self) -> None:
-        self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
+        if self._encoded is not None:
+            self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
 
     def _check(self, what: str, values: "Values", copy: Any, encoded: Optional[bytes]) -> None:
-        try:
-            is_unchanged = values.changed(copy, encoded) is None
-        except Exception:
-            is_unchanged = False
-        if not is_unchanged:
-            self.actor._quark_runner.report_lost_change(self.job, what)
+        with contextlib.suppress(TypeError):
+            if values.changed(copy, encoded) is None:
+                return
+        self.actor._quark_runner.refuse_lost_change(self.job, what)
 
     def outside_turn(self, then: Callable[[], object]) -> None:
         """Calls a function once the method neither has a turn nor waits for one."""
@@ -340,6 +344,8 @@ class Turn:
         except Exception as problem:  # The state cannot be encoded.
             self._undo(job, actor, problem)
             raise
+        if state is not None:
+            self._view.forget_copy_if_stored()
         return lambda bridge: job.finish_turn(bridge, state, end)
 
     def _undo(self, job: "Job", actor: Any, error: BaseException) -> None:

@@ -8,7 +8,7 @@ import threading
 import time
 from logging import ERROR, WARNING
 from types import CoroutineType
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Mapping, NoReturn, Optional, Protocol, Sequence, Set, Tuple, Union
 
 from .. import _quark
 from .._actors.encoding import Method, State, own_method, reminder_method, shortened, turn_method
@@ -16,7 +16,7 @@ from .._actors.interleaving import NO_TURN, Turn, View
 from .._actors.messages import enqueue_in_turn
 from .._actors.refusals import ArgumentsError, failed_steps_in, failure, first_verdict, is_own, own
 from .._actors.retries import Retry, RetryLater, is_final, sole_member
-from .._workflows.step_levels import order_asyncio
+from .._workflows.step_levels import hold_at_once, order_asyncio, running_steps
 from .._runtime import logging, requests
 from .._runtime.around import Run
 from .._runtime.contexts import separate
@@ -177,8 +177,6 @@ class Runner:
         self._kind, self.actor_type = kind, kind.type_name
         self.state, self.silo, self.enqueue = state, silo, enqueue_in_turn
         self.retry_policy, self.around = Retry(), handler_context.around
-        #: The interleaved methods that were reported for a change outside of a turn.
-        self._careless: Set[str] = set()
         self._create, self._methods, self._handler_context = create, methods, handler_context
         self._on_activate, self._on_deactivate = hooks
 
@@ -300,18 +298,13 @@ class Runner:
         actor._quark_state, actor._quark_stored, actor._quark_unknown = loaded
         actor._quark_collections = None
 
-    def report_lost_change(self, job: Job, what: str) -> None:
-        """Logs, once for each method, that it has changed its copy of the state or of a map's value.
-
-        A method that streams fails instead, because its author has not asked for such a copy.
-        """
+    def refuse_lost_change(self, job: Job, what: str) -> NoReturn:
+        """Ends a method that has changed its copy of the state or of a map's value. A job would repeat its effects if it failed."""
         name = job.request.method_name if job.request else ""
-        text = "%s.%s has changed %s outside of a turn, so the change is not stored; use `with self.turn()`"
-        if name in self._methods and self._methods[name].has_parts:
-            raise RuntimeError(text % (self.actor_type, name, what))
-        if name not in self._careless:
-            self._careless.add(name)
-            logging.logger("quark.handler").warning(text, self.actor_type, name, what)
+        problem = f"{self.actor_type}.{name} has changed {what} outside of a turn, so the change is not stored; make it within"
+        if job.is_job:
+            hold_at_once(running_steps() or job.steps(), f"{problem} a method that is a step, or change a copy.deepcopy() of it")
+        raise RuntimeError(f"{problem} `with self.turn()`, or change a copy.deepcopy() of it")
 
     def _has_fresh_default(self, job: Job, actor: Any) -> bool:
         """Returns whether another activation would read a different state, because a default is a token or a time."""

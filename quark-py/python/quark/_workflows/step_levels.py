@@ -6,7 +6,7 @@ import functools
 import sys
 import time
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple, NoReturn, Optional
 
 from .. import _quark
 from .._actors.interleaving import View
@@ -14,6 +14,7 @@ from .._actors.retries import final
 from .._fence.cancellation import is_about_to_be_cancelled
 from .._runtime.errors import CallCancelledError
 from .._runtime.owner import direct_call, running, running_step
+from .._runtime.process import has_running_loop
 from .._runtime.requests import current
 from .unawaited import Unawaited
 
@@ -444,6 +445,17 @@ def admit_request() -> None:
         raise asyncio.CancelledError(error.message) from None
 
 
+def hold_at_once(steps: _quark.Steps, reason: str) -> NoReturn:
+    """Holds the job from code that cannot await. Only a thread waits for the end of the run."""
+    import asyncio
+
+    from .._runtime.event_loop import bridge
+
+    with contextlib.suppress(CallCancelledError):
+        steps.hold(bridge() if has_running_loop() else None, reason)[0].cancel()
+    raise asyncio.CancelledError(reason)
+
+
 def line_of_program() -> str:
     """Returns the file and the line from which the program has called Quark."""
     frame = sys._getframe(1)
@@ -453,7 +465,7 @@ def line_of_program() -> str:
 
 
 def check_unchanged() -> None:
-    """Reports a change of the job's copy of the state, which a wait would drop."""
+    """Refuses a change of the job's copy of the state, which a wait would drop."""
     if (view := _job_view()) is not None:
         view.check_unchanged()
 

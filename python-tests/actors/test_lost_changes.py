@@ -1,0 +1,131 @@
+"""A change of the copy of the state, which nothing would store, fails its method and holds its job."""
+
+import dataclasses
+import uuid
+
+import pytest
+
+import quark
+from flows import DAY, Flow, no_results  # noqa: F401
+from quark.testing import Cluster
+from support import LIMIT, eventually
+
+PROBLEM = "has changed self.state outside of a turn"
+
+
+@dataclasses.dataclass
+class Cart:
+    items: list[str] = dataclasses.field(default_factory=list)
+    token: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
+    tags: set[str] = dataclasses.field(default_factory=lambda: set("abcdefghijklmnop"))
+
+
+class Shopper(quark.Actor[Cart]):
+    saved = quark.Map[str, Cart]()
+
+    async def put_aside(self) -> None:
+        self.saved["later"] = self.state
+
+    @quark.interleaved
+    async def look_aside(self) -> list[str]:
+        return (await self.saved.get("later")).items + [
+            item for _, cart in await self.saved.items() for item in cart.items
+        ]
+
+    @quark.interleaved
+    async def add(self, item: str) -> None:
+        self.state.items.append(item)
+
+    @quark.interleaved
+    async def replace(self, item: str) -> list[str]:
+        cart = self.state
+        cart.items.append(item)
+        async with self.turn():
+            self.state = cart
+        return self.state.items
+
+    @quark.interleaved
+    async def assign(self, item: str) -> list[str]:
+        items = self.state.items
+        items.append(item)
+        async with self.turn():
+            self.state.items = items
+        return self.state.items
+
+    @quark.interleaved
+    async def look(self) -> list[str]:
+        return self.state.items
+
+
+async def test_an_interleaved_method_fails(quark_cluster):
+    async with quark_cluster.silo("a", actors=[Shopper]) as silo:
+        with pytest.raises(quark.HandlerFailedError, match=f"Shopper.add {PROBLEM}.*self.turn"):
+            await silo.actor(Shopper, "ann").add("called")
+
+
+async def test_a_copy_that_is_only_read_or_that_a_turn_stores_fails_nothing(quark_cluster):
+    async with quark_cluster.silo("a", actors=[Shopper]) as silo:
+        ann = silo.actor(Shopper, "ann")
+        assert [await ann.look(), await ann.replace("tea"), await ann.look()] == [[], ["tea"], ["tea"]]
+        assert await ann.assign("jam") == ["tea", "jam"]
+        await ann.put_aside()
+        assert await ann.look_aside() == ["tea", "jam"] * 2
+
+
+async def at_the_end(self):
+    self.state.approver = "ann"
+
+
+def on_a_thread(self):
+    self.state.approver = "ann"
+
+
+async def before_a_wait(self):
+    self.state.approver = "ann"
+    await quark.sleep("year", 365 * DAY)
+
+
+def before_a_blocking_wait(self):
+    self.state.approver = "ann"
+    quark.sleep("year", 365 * DAY).blocking()
+
+
+async def before_a_step_reads(self):
+    self.state.approver = "ann"
+    await quark.step("note", self.note_on_thread, "newer")
+    await quark.step("read", lambda: self.state.approver)
+
+
+async def before_a_coroutine_reads(self):
+    async def read() -> object:
+        return self.state.approver
+
+    self.state.approver = "ann"
+    await quark.step("note", self.note_on_thread, "newer")
+    await quark.step("read", read)
+
+
+SCRIPTS = [
+    at_the_end,
+    on_a_thread,
+    before_a_wait,
+    before_a_blocking_wait,
+    before_a_step_reads,
+    before_a_coroutine_reads,
+]
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+async def test_a_job_is_held_and_can_be_cancelled(script):
+    async def is_held() -> bool:
+        return (await job.info()).waits_for == "a rollback or a fix"
+
+    Flow.script = script
+    async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", actors=[Flow]) as silo:
+        flow = silo.actor(Flow, "a")
+        job = await quark.start(flow.run_on_thread if script in (on_a_thread, before_a_blocking_wait) else flow.run)
+        await eventually(is_held)
+        assert PROBLEM in (await job.info()).error
+        await job.cancel()
+        with pytest.raises(quark.JobCancelled):
+            await job.result(LIMIT)
