@@ -276,6 +276,36 @@ def test_other_databases_are_named_at_a_start_and_at_the_first_write(app):
     assert worker.text.count("routed is atomic, but writes to the database 'other'") == 1, worker.text
 
 
+@both_databases
+def test_a_signal_is_never_sent_despite_a_rollback(app, is_sqlite):
+    app.configure(more="DATABASES['other'] = dict(DATABASES['default'])")
+    app.migrate()
+    with app.silo():
+        said = app.view(
+            """
+            import contextlib, quark, quark.django
+            from shop.tasks import buy, transaction
+            job = buy.using(id=1).start()
+            for signal in (job.signal, buy.using(id=1).signal, lambda *given: quark.django.signal(job, *given)):
+                try:
+                    with transaction.atomic("other"):
+                        signal("paid", "in another database")
+                        transaction.set_rollback(True, "other")
+                except quark.InvalidArgumentError as error:
+                    print(error)
+            transaction.set_autocommit(False)
+            with contextlib.suppress(transaction.TransactionManagementError):  # As for a start with another store.
+                job.signal("paid", "managed by hand")
+            transaction.rollback()
+            transaction.set_autocommit(True)
+            with transaction.atomic("other"):
+                transaction.on_commit(lambda: job.signal("paid", "committed"), using="other")
+            print(job.result(20))
+            """
+        )
+    assert said.count("transaction.on_commit(…, using='other')") == 3 and said.endswith("committed"), said
+
+
 LEFT_OPEN = """
 def leave_open(fails: bool) -> None:
     transaction.atomic().__enter__()

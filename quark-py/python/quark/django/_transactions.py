@@ -12,7 +12,6 @@ from django.utils.functional import Promise
 from .. import _quark
 from .._workflows.step_levels import is_in_atomic_task, running_steps
 from .._runtime.errors import InvalidArgumentError, QuarkError
-from .._runtime.logging import warn_once
 from .._silo import stores
 from .._silo.stores import Location
 from .._sql import joining, stand_in, turns
@@ -50,7 +49,7 @@ def signal(to: object, name: str, value: object = True, *, idempotency_key: Opti
     ``to`` is a task with an id, a handle, or the id of a job.
     """
     sent, _ = signalling.for_connection(to, name, Django().plain(value), idempotency_key)
-    execute = _executor(connections[_settings.database()])
+    execute = _executor(_connection_for_sending())
     with transaction.atomic(_settings.database()):
         return bool(Django().signal(sent, execute))
 
@@ -125,11 +124,7 @@ class Django:
 
     def signal(self, signal: Signal, send: Optional[Execute] = None) -> Optional[bool]:
         """Returns whether there is a job; None outside of transactions. `send` is for a transaction of Quark's own."""
-        connection = connections[_settings.database()]
-        if not connection.in_atomic_block or not _has_transaction(connection):
-            for other in filter(_has_transaction, connections.all(initialized_only=True)):
-                text = "a signal is sent at once, and even if the transaction on %r is rolled back; use transaction.on_commit"
-                warn_once(f"signal beside {other.alias}", text, other.alias)
+        if not _has_transaction(connection := _connection_for_sending()):
             return None
         if (steps := running_steps()) is None:
             return self._signal_in(connection, signal, send)
@@ -144,7 +139,7 @@ class Django:
         execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
         is_for_server = not is_held and stand_in.current() is None and eager.runner() is None
         if is_for_server and _has_store(connection) and signal.is_possible(execute):
-            if is_found := signal.send(send or execute, _settings.cluster()):
+            if (is_found := signal.send(send or execute, _settings.cluster())) and connection.in_atomic_block:
                 transaction.on_commit(signal.hurry, connection.alias)
             return is_found
         started = stand_in.held_starts(stand_in.test_cluster() or "")
