@@ -127,8 +127,8 @@ async def test_values_that_each_validation_makes_anew_do_not_prevent_a_call(shop
 
 
 @pytest.mark.parametrize("repeats", [True, False])
-async def test_a_step_that_an_approved_call_repeats_is_logged(shop, caplog, repeats):
-    name, prices = f"order_{uuid.uuid4().hex}", [9000, 1000]  # Each tool is logged once.
+async def test_a_step_that_an_approved_call_would_repeat_holds_the_job_until_a_fix(shop, repeats):
+    name, prices = "order", [9000, 1000]
 
     async def quote() -> int:
         return prices.pop()
@@ -155,5 +155,8 @@ async def test_a_step_that_an_approved_call_repeats_is_logged(shop, caplog, repe
     await shop.deploy(work)
     await shop.deploy(work)
     await shop.decide("small", "yes")
-    assert await shop.finish() == ("9000" if repeats else "1000")
-    assert ("repeats its step 'quote' after the approval" in caplog.text) == repeats
+    if repeats:
+        await shop.is_held("repeats its step 'quote' after the approval")
+        repeats = False
+        await shop.deploy(work)
+    assert (await shop.finish(), prices) == ("1000", [9000])

@@ -12,8 +12,8 @@ from pydantic_ai import UserError
 
 from .. import _quark
 from .._actors.retries import final
-from .._runtime.logging import warn_once
 from .._workflows.step_levels import Level, current_level
+from .._workflows.step_work import Misfit
 from ._chunks import chat_turn
 from ._gates import admit_step
 
@@ -26,7 +26,7 @@ def steps_before_approval(agent: str) -> dict[str, list[str]]:
 
 
 def watch_repeats(tool: str, earlier: list[str]) -> None:
-    """Precedes the code of an approved call. Outside of chats it only warns, since running jobs may rely on repeats."""
+    """Precedes the code of an approved call. A repeat holds the job, or ends the turn of a chat."""
 
     def before_step(name: str) -> None:
         if name in earlier:
@@ -35,9 +35,7 @@ def watch_repeats(tool: str, earlier: list[str]) -> None:
                 "was approved; run the step only `if not ctx.tool_call_approved`, and pass its result through the "
                 "metadata of ApprovalRequired to ctx.tool_call_metadata; or give the second run another name"
             )
-            if chat_turn.get() is not None:
-                raise final(UserError(problem))
-            warn_once(f"repeated step of {tool}", "%s", problem)
+            raise Misfit(problem) if chat_turn.get() is None else final(UserError(problem))
         admit_step(name)
 
     current_level("QuarkDurability").before_step = before_step
