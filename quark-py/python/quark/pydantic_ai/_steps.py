@@ -24,7 +24,7 @@ from .._workflows.steps import step
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._values.messages import shortened
-from ._changes import KINDS, NOTE, ORIGIN, changes_of, note_on
+from ._changes import KINDS, NOTE, ORIGIN, changes_of, marks_of, note_on
 from ._chunks import ModelCall, Stopped, is_stopped, model_call
 from ._exchanges import INTERRUPTED
 from ._failures import Failures, for_agent, hide_body
@@ -39,6 +39,8 @@ TOOL_KEY = "quark"
 _UNLOGGED = "unlogged"
 #: In the note of a call that has asked for an approval: the steps that its tool has begun.
 _BEGUN = "begun"
+#: Beside the result of a tool: the marks of `deps` that it has changed, as they were before.
+_DEPS = "quark.deps"
 #: Is stored for a call that the stop of a chat has prevented or ended. It is no failure, so nothing is logged or repeated.
 _STOPPED = {NOTE: "stopped"}
 
@@ -158,6 +160,8 @@ class _AsStep(_Bound):
         if stored == _STOPPED and (self._is_request or self._is_tool):
             # Any other exception would cancel the tools that run beside this one.
             raise ToolFailed(INTERRUPTED) if self._is_tool else final(Stopped())
+        if self._is_tool and (lost := stored.pop(_DEPS, None)) and not has_run:
+            await changes_of(self._agent).check_deps(name, lost, context_of(params).deps)
         if self._is_tool and _asks_for_approval(stored):
             steps_before_approval(self._agent)[context_of(params).tool_call_id or ""] = stored.pop(NOTE, {}).get(_BEGUN, [])
         note = stored.pop(NOTE, None) if self._is_request else None
@@ -192,6 +196,7 @@ class _AsStep(_Bound):
                 return _STOPPED
             if earlier:
                 watch_repeats(params.name, earlier)
+            before = marks_of(context_of(params).deps) if self._is_tool else {}
             try:
                 if call is not None:
                     call.check_log()
@@ -204,6 +209,9 @@ class _AsStep(_Bound):
                 failures.heed_provider(error)
                 hide_body(error)
                 raise
+            after = marks_of(context_of(params).deps) if before else {}
+            if changed := {place: mark for place, mark in before.items() if after.get(place, mark) != mark}:
+                stored = {**stored, _DEPS: changed}
             if self._is_tool and _asks_for_approval(stored) and (begun := current_level("QuarkDurability").begun.union(earlier)):
                 return {**stored, NOTE: {_BEGUN: sorted(begun)}}
             if not self._is_request:
