@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Itera
 
 from ._runtime import configuration
 from ._runtime.errors import InvalidArgumentError
-from ._sql import driver_internals, joining, stand_in, turns
+from ._sql import driver_internals, joining, replays, stand_in, turns
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
@@ -126,13 +126,13 @@ def _send(connection: Any, message: Any, *cluster: str) -> Any:
         raise without_transaction("put it in `with connection.transaction()`")
     if kind == "psycopg.Connection":
         _check_database(connection)
-        return message.send(functools.partial(_execute, connection), *cluster)
+        return replays.once(message, lambda: message.send(functools.partial(_execute, connection), *cluster))
     return _send_async(connection, message, *cluster)
 
 
 async def _send_async(connection: Any, message: Any, *cluster: str) -> Any:
     await _check_database_async(connection)
-    return await message.send_async(functools.partial(_execute_async, connection), *cluster)
+    return await replays.once_async(message, lambda: message.send_async(functools.partial(_execute_async, connection), *cluster))
 
 
 def _check_database(connection: Any) -> None:

@@ -8,7 +8,7 @@ import contextlib
 import functools
 import inspect
 import weakref
-from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, Union, cast, overload
+from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, Sequence, Union, cast, overload
 
 import sqlalchemy
 
@@ -23,7 +23,7 @@ from . import _sqlalchemy_commits as commits
 from ._runtime import configuration
 from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
-from ._sql import joining, stand_in, turns, writes
+from ._sql import joining, replays, stand_in, turns, writes
 from ._sql.outbox import Batch, Message, without_transaction
 from ._sql.signals import Signal
 from ._sql.statements import Statement
@@ -95,7 +95,9 @@ def signal(session: Any, to: object, name: str, value: object = True, *, idempot
     """
     sent, cluster = signalling.for_connection(to, name, value, idempotency_key)
     session = _unscoped(session)
-    return (_signal if isinstance(session, (Session, Connection)) else _signal_async)(session, sent, cluster)
+    if isinstance(session, (Session, Connection)):
+        return replays.once(sent, lambda: _signal(session, sent, cluster))
+    return replays.once_async(sent, lambda: _signal_async(session, sent, cluster))
 
 
 def atomic(sessions: Any) -> Callable[[Function], Function]:
@@ -122,22 +124,18 @@ def _unscoped(session: Any) -> Any:
 
 def _send(session: Any, message: Union[Message, Batch]) -> Any:
     session = _unscoped(session)
-    return _send_blocking(session, message) if isinstance(session, (Session, Connection)) else session.run_sync(_send_blocking, message)
+    if isinstance(session, (Session, Connection)):
+        return replays.once(message, lambda: _send_blocking(session, message))
+    return replays.once_async(message, lambda: session.run_sync(_send_blocking, message))
 
 
 def _send_blocking(session: Any, message: Union[Message, Batch]) -> Any:
-    if isinstance(message, Batch):
-        return _send_batch(session, message)
-    if (pending := _pending(session)) is not None:
-        return pending.add(Batch.of_one(message))[0]
-    job = message.send_in_sql(functools.partial(_execute, session), None)
-    commits.hint_after_commit(_connection_of(session), message)
-    return job
+    return _send_batch(session, message) if isinstance(message, Batch) else _send_batch(session, Batch.of_one(message))[0]
 
 
-def _send_batch(session: Any, batch: Batch) -> list[str]:
+def _send_batch(session: Any, batch: Batch) -> Sequence[Optional[str]]:
     if (pending := _pending(session)) is not None:
-        return list(map(str, pending.add(batch)))
+        return pending.add(batch)
     jobs = batch.send_in_sql(functools.partial(_execute, session), None)
     for message in batch.one_of_each_task():
         commits.hint_after_commit(_connection_of(session), message)

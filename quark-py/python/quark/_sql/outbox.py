@@ -28,9 +28,9 @@ class Message:
     """A message or a job, checked and ready to be sent. With `has_handle`, sending it returns the id of the job."""
 
     def __init__(self, letter: Letter, key: Optional[str], *, has_handle: bool, cluster: Optional[str] = None) -> None:
-        self.letter, self._key, self._has_handle, self._cluster = letter, key, has_handle, cluster
+        self.letter, self.key, self._has_handle, self._cluster = letter, key, has_handle, cluster
         self._job_id: Optional[str] = None
-        if self._key is not None:
+        if self.key is not None:
             note_stored_key(current.get())
         #: The steps of the running job, if that starts its own task and id.
         self._predecessor: Optional[_quark.Steps] = None
@@ -53,10 +53,6 @@ class Message:
         if has_handle:
             check_is_job(target)
         return cls(messages.letter_for(target, values, names), target.key, has_handle=has_handle, cluster=target.caller.cluster)
-
-    @property
-    def key(self) -> Optional[str]:
-        return self._key
 
     @property
     def is_task(self) -> bool:
@@ -97,14 +93,14 @@ class Message:
 
     def fields(self, letter: Optional[Letter] = None) -> Fields:
         """Returns it as the core takes it. `letter` is its own with a span."""
-        return letter or self.letter, self._key, self._has_handle
+        return letter or self.letter, self.key, self._has_handle
 
     def held(self, cluster: str, id: Optional[str] = None) -> stand_in.Held:
         """Returns it as a test cluster keeps it. `id` is one that PostgreSQL has given to its job."""
         if self._has_handle or self.is_task:
             return stand_in.Held(id or self.id, self.request(id))
         Batch.of_one(self).check()
-        return stand_in.Held(None, None, lambda: stand_in.any_of(cluster).jobs(None).enqueue(None, self.letter, None, self._key))
+        return stand_in.Held(None, None, lambda: stand_in.any_of(cluster).jobs(None).enqueue(None, self.letter, None, self.key))
 
     def request(self, id: Optional[str] = None) -> tuple[Any, str]:
         """Returns it for a store that no transaction of the application reaches."""
@@ -121,9 +117,9 @@ class Message:
         """The same whether or not its sender gets a handle."""
         if self._job_id is None:
             self._job_id = _quark.id_before_commit(self.fields())
-            if self._key is not None:
+            if self.key is not None:
                 receiver = self._job_id.rpartition(":")[0]
-                self._job_id = stand_in.id_of_key((receiver, self.letter.method, self._key), self._job_id)
+                self._job_id = stand_in.id_of_key((receiver, self.letter.method, self.key), self._job_id)
         return self._job_id
 
     def give_out(self, job: str) -> None:
@@ -192,6 +188,10 @@ class Batch:
         with contextlib.suppress(StorageUnavailableError):
             for message, job in zip(self.messages, native.look_up(jobs())):
                 message.give_out(job)
+
+    def recall(self, steps: _quark.Steps) -> tuple[_quark.Recordings, list[Optional[str]]]:
+        """Asks the journal of the running job for them, before a transaction sends them."""
+        return steps.recall_letters([start[::2] for start in self._starts])
 
     def one_of_each_task(self) -> list[Message]:
         positions = {letter.actor_type: position for position, (letter, _, _) in enumerate(self._starts)}

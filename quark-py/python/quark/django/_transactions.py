@@ -233,7 +233,7 @@ def _send_once(connection: Any, batch: Batch, send: Callable[[Batch], list[str]]
     """Sends what no earlier run of the running job has committed. Returns the ids of all jobs."""
     if (steps := running_steps()) is None:
         return send(batch)
-    recordings, known = steps.recall_letters([message.fields()[::2] for message in batch.messages])
+    recordings, known = batch.recall(steps)
     new = [position for position, job in enumerate(known) if job is None]
     if len(new) < len(known):
         batch = Batch.of([batch.messages[position] for position in new], [batch.ids[position] for position in new])
