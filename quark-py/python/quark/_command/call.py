@@ -7,7 +7,7 @@ import sys
 import time
 from typing import List, Optional
 
-from .._quark import Jobs, Parts, variable
+from .._quark import Jobs, Parts
 from .._runtime.errors import MembershipUnavailableError
 from .._silo.stores import jobs_if_usable
 from ..blocking import Client

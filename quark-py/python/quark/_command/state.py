@@ -2,13 +2,11 @@
 
 import argparse
 import base64
-import contextlib
 import sys
 import time
 from typing import Callable, Tuple
 
 from .. import _quark
-from .._runtime.errors import QuarkError
 from . import output, stores
 from .options import Options, add_cluster_name
 from .state_export import Record, Reminder, collection_lines, export_lines, keys, records, reminders
