@@ -172,7 +172,8 @@ def test_each_of_several_workers_finds_the_tasks_that_only_the_urls_import(proje
 @pytest.mark.parametrize("options", [(), ("--workers", "2")])
 def test_a_worker_suggests_commands_that_run_and_names_a_file_that_it_has_not_loaded(project, options):
     project.configure(database={"ENGINE": "django.db.backends.sqlite3", "NAME": str(project.folder / "db")})
-    project.write({"shop/tasks.py": "from .own import periodic\n", "plain/tasks.py": "import celery\n"})
+    ported = "from .own import periodic  # It was: from celery import shared_task\n"
+    project.write({"shop/tasks.py": ported, "plain/tasks.py": "import celery\n"})
     with project.silo(*options) as running:
         suggested = shlex.split(running.wait_for("^  (.* actors)$")[1])
         ended = subprocess.run(suggested, cwd=project.folder / "plain", capture_output=True, text=True, timeout=LIMIT)

@@ -26,6 +26,7 @@ from . import _connections, _settings
 
 #: The modules of Celery stay out, which may need their broker as soon as they are imported.
 _MENTION = re.compile(rb"quark|django[._]tasks|from\s+django\s+import\b.*\btasks\b")
+_OF_CELERY = re.compile(rb"^(from|import) celery\b", re.MULTILINE)
 
 
 def _modules(name: str) -> list[str]:
@@ -59,7 +60,8 @@ def _with_tasks(name: str) -> Iterator[ModuleType]:
 def warn_of_unloaded() -> None:
     """Names the ``tasks`` modules that nothing has imported. They may define tasks with the project's own decorator."""
     sources = dict(source for name in _modules("tasks") for source in _sources(name))
-    names = [name for name, text in sources.items() if name not in sys.modules and text.strip() and b"celery" not in text]
+    unloaded = {name: text for name, text in sources.items() if name not in sys.modules and text.strip()}
+    names = [name for name, text in unloaded.items() if not _OF_CELERY.search(text)]
     if names:
         text = "not loaded, because the word `quark` is not in the source: %s (hint: add `import quark` if it has tasks)"
         warn_once("unloaded tasks", text, ", ".join(names))
