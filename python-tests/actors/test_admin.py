@@ -201,7 +201,10 @@ async def test_run_again_skips_what_could_take_effect_twice(quark_cluster, each_
             "has a compensation that has not arrived, or has not succeeded": 1,
         }
         forced = await admin.jobs(Order).run_again(force=True)
-        assert (forced.done, reasons(forced)) == (2, {"has a compensation that has not arrived, or has not succeeded": 1})
+        assert (forced.done, reasons(forced)) == (
+            2,
+            {"has a compensation that has not arrived, or has not succeeded": 1},
+        )
         Bank.is_open = True
         await quark_cluster.advance(hours=2)
         assert (await admin.jobs(Order).run_again()).done == 1

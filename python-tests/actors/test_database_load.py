@@ -15,6 +15,7 @@ import pytest
 import redis
 
 import quark
+import quark.sql
 from boxes import each_store  # noqa: F401
 from support import LIMIT, OwnRedis, ends_well, gauge, own_postgres, until
 from time_limits import keep_waiting
@@ -474,6 +475,16 @@ async def test_last_job_reads_only_the_jobs_that_have_ended_since_the_last_start
     server.reset()
     assert (await quark.last_job(task)).id == newest.id
     assert 12 < server.count("rows", "jobs_of_actor") < 50
+
+
+def test_last_job_finds_the_newest_start_behind_those_of_an_older_transaction(server, starts_here):
+    task = TASKS[0].using(id=7)
+    with psycopg.connect(server.url) as connection:
+        quark.sql.start_many(connection, [task.prepare() for _ in range(20)])
+        time.sleep(0.05)
+        newest = task.start()
+    task.using(if_exists="skip").start()
+    assert quark.last_job(task).id == newest.id
 
 
 def test_the_arrivals_of_a_line_are_read_together(server, starts_here):

@@ -1,5 +1,6 @@
 """A change of the copy of the state, which nothing would store, fails its method and holds its job."""
 
+import collections
 import dataclasses
 import uuid
 
@@ -18,6 +19,7 @@ class Cart:
     items: list[str] = dataclasses.field(default_factory=list)
     token: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
     tags: set[str] = dataclasses.field(default_factory=lambda: set("abcdefghijklmnop"))
+    counts: collections.defaultdict[str, int] = dataclasses.field(default_factory=lambda: collections.defaultdict(int))
 
 
 class Shopper(quark.Actor[Cart]):
@@ -56,11 +58,42 @@ class Shopper(quark.Actor[Cart]):
     async def look(self) -> list[str]:
         return self.state.items
 
+    @quark.interleaved
+    async def count(self, item: str) -> int:
+        return self.state.counts[item]
 
-async def test_an_interleaved_method_fails(quark_cluster):
+    @quark.interleaved
+    async def count_up(self, item: str) -> None:
+        self.state.counts[item] += 1
+
+    @quark.interleaved
+    async def count_once(self, item: str) -> None:
+        if not self.state.counts[item]:
+            (items := self.state.items).append(item)
+            async with self.turn():
+                self.state.counts[item], self.state.items = 1, items
+
+    @quark.interleaved
+    async def add_to_an_old_copy(self, item: str) -> None:
+        cart = self.state
+        async with self.turn():
+            self.state.token = "new"
+        cart.items.append(self.state.token)
+
+
+@pytest.mark.parametrize("method", ["add", "count_up", "add_to_an_old_copy"])
+async def test_an_interleaved_method_fails(quark_cluster, method):
     async with quark_cluster.silo("a", actors=[Shopper]) as silo:
-        with pytest.raises(quark.HandlerFailedError, match=f"Shopper.add {PROBLEM}.*self.turn"):
-            await silo.actor(Shopper, "ann").add("called")
+        with pytest.raises(quark.HandlerFailedError, match=f"Shopper.{method} {PROBLEM}.*self.turn"):
+            await getattr(silo.actor(Shopper, "ann"), method)("called")
+
+
+async def test_neither_the_read_of_a_defaultdict_nor_a_change_that_a_turn_stores_among_others_fails(quark_cluster):
+    async with quark_cluster.silo("a", actors=[Shopper]) as silo:
+        ann = silo.actor(Shopper, "ann")
+        assert await ann.count("tea") == 0
+        await ann.count_once("tea")
+        assert (await ann.count("tea"), await ann.look()) == (1, ["tea"])
 
 
 async def test_a_copy_that_is_only_read_or_that_a_turn_stores_fails_nothing(quark_cluster):

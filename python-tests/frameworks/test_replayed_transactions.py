@@ -93,17 +93,20 @@ async def test_a_blocking_connection_on_the_event_loop_is_held_too(db, has_other
 
 
 @without_django
-async def test_what_has_a_step_or_a_key_holds_nothing(db, driver):
+async def test_what_has_a_step_holds_nothing(db, driver):
     async def in_step() -> None:
         await driver.send("start", replayed_mail, "in a step")
         if quark.current_step().attempt == 1:
             raise quark.RetryLater(0.01)
 
-    async def code() -> None:
-        await driver.send("start", replayed_mail.using(idempotency_key="once"), "with a key")
-        await quark.step("send", in_step)
+    assert await played(db, lambda: quark.step("send", in_step)) == (None, 2)
 
-    assert await played(db, code) == (None, 3)
+
+@two_drivers
+async def test_a_replay_is_held_although_the_start_has_a_key_which_may_be_gone_or_another(db, driver):
+    keyed = (replayed_mail.using(idempotency_key=f"key {number}") for number in itertools.count())
+    reason, mails = await played(db, lambda: driver.send("start", next(keyed), "hello"))
+    assert mails == 1 and "into a step" in reason
 
 
 @two_drivers

@@ -1,8 +1,8 @@
 """Times one feature through one interface, and prints its figures as a line of JSON.
 
 `cargo xtask bench --features` runs it for each line that it prints without arguments. With them, it is
-`python dev/bench/features CASE INTERFACE URL PROGRAMS`. The store must be empty, and the folder has the programs in Rust
-and C++.
+`python dev/bench/features CASE INTERFACE URL PROGRAMS`. The store must be empty, and the folder has the programs in
+Rust and C++.
 """
 
 from __future__ import annotations

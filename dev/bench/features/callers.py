@@ -78,6 +78,7 @@ class Django(Blocking):
 class Psycopg(Blocking):
     def __init__(self, url: str) -> None:
         import psycopg
+
         import quark.sql
 
         self._module, self._connection = quark.sql, psycopg.connect(url, autocommit=True)

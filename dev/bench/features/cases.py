@@ -1,7 +1,7 @@
 """The table of cases. Each does the work of one feature at a given size, checks it, and names its floor.
 
-A floor counts commits, one after the other. The cases with `beside` in their names do a fixed work, and their size is that
-of a backlog which the work does not touch.
+A floor counts commits, one after the other. The cases with `beside` in their names do a fixed work, and their size is
+that of a backlog which the work does not touch.
 """
 
 from __future__ import annotations
@@ -486,8 +486,12 @@ for name, line in (("delayed jobs", delayed), ("the line", in_line)):
     case(f"a start beside {name} of its id", 400)(beside(line, 1)(start_with()))
     case(f"skip beside {name} of its id", 400)(beside(line, 1)(start_with(if_exists="skip")))
     case(f"replace beside {name} of its id", 400)(beside(line, 1 + READ)(start_with(if_exists="replace")))
-    case(f"a signal beside {name} of its id", 400)(beside(line, 1 + READ)(lambda t, id: p.empty.using(id=id).signal(id)))
-    case(f"last_job beside {name} of its id", 400)(beside(line, 3 * READ)(lambda t, id: quark.last_job(p.empty.using(id=id))))
+    case(f"a signal beside {name} of its id", 400)(
+        beside(line, 1 + READ)(lambda t, id: p.empty.using(id=id).signal(id))
+    )
+    case(f"last_job beside {name} of its id", 400)(
+        beside(line, 3 * READ)(lambda t, id: quark.last_job(p.empty.using(id=id)))
+    )
 case("a job beside delayed jobs of its id", 400)(
     beside(delayed, ROUND_TRIP)(lambda t, id: round_trips(t, p.empty, [7], id=id))
 )

@@ -15,7 +15,7 @@ Steps = Generator[Any, Any, Any]
 
 
 def _task(**options: Any) -> Callable[[Callable[[int], Any]], Any]:
-    """Makes an `async def` or a `def` task of a function. If that is a generator, the task runs the steps that it yields."""
+    """Makes an `async def` or a `def` task of a function. The task runs the steps that a generator yields."""
 
     def define(body: Callable[[int], Any]) -> Any:
         async def awaiting(number: int) -> int:
@@ -249,13 +249,15 @@ def _atomic_task(decorator: Callable[[Any], Any], execute: Callable[[str], objec
 
 if INTERFACE == "psycopg":
     import psycopg_pool
+
     import quark.sql
 
     _pool = psycopg_pool.ConnectionPool(os.environ["QUARK_STORAGE"], min_size=1, max_size=8, open=True)
     atomic = _atomic_task(quark.sql.atomic(_pool), lambda text: quark.sql.connection().execute(text))
 elif INTERFACE == "SQLAlchemy":
-    import quark.sqlalchemy
     import sqlalchemy.orm
+
+    import quark.sqlalchemy
 
     _url = os.environ["QUARK_STORAGE"]
     sessions = sqlalchemy.orm.sessionmaker(

@@ -63,7 +63,9 @@ class Trial(contextlib.ExitStack):
         worker, caller = (self.interface, "def") if self._case.is_of_worker else ("async", self.interface)
         natives = {"Rust": self._programs / "features", "C++": self._programs / "features-cpp"}
         pool = ("--pool", "process") if worker == "pool" else ()
-        command = (natives[worker], "work") if worker in natives else (*COMMAND, "run", "program", "--queue=default", *pool)
+        command = (
+            (natives[worker], "work") if worker in natives else (*COMMAND, "run", "program", "--queue=default", *pool)
+        )
         self._worker = self.process(*command, QUARK_BENCH_INTERFACE=worker, QUARK_QUEUES="default")
         # The worker creates the store.
         for _ in range(500):

@@ -276,7 +276,8 @@ impl StoredJob {
             Stage::Ended => state.ended,
             _ if state.retries > 0 || state.was_claimed => None,
             Stage::Delayed => Some(start.sent),
-            Stage::Ordered => state.wakes.max(Some(start.sent)),
+            // What a turn or a transaction has started joins the order at an unknown time.
+            Stage::Ordered => state.wakes.max(Some(start.sent)).filter(|_| start.sender == Queue::OUTSIDE),
         }
     }
 

@@ -10,7 +10,7 @@ from .._runtime.errors import ActivationFailedError, CallCancelledError, Invalid
 from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
-from .._values.comparison import differs
+from .._values.comparison import has_own_change
 from .refusals import own
 
 if TYPE_CHECKING:
@@ -69,10 +69,16 @@ def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None,
     return method
 
 
+def _is_changed(values: "Values", copy: Any, encoded: Optional[bytes]) -> bool:
+    with contextlib.suppress(TypeError):
+        return values.changed(copy, encoded) is not None
+    return True
+
+
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads", "effect", "task", "thread", "context_before")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_first", "_turns", "_after_turns", "_values", "level", "state_reads", "effect", "task", "thread", "context_before")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job: "Job" = job
@@ -90,6 +96,8 @@ class View:
         #: The number of turns that the method holds or waits for. Counted only for `async with`.
         self._turns = 0
         self._after_turns: Optional[Callable[[], object]] = None
+        #: The first copy that a newer one has replaced, with its bytes. The method may still have it in a variable.
+        self._first: Optional[Tuple[Any, bytes]] = None
         self._seen: Any = NO_TURN  # Differs from any state.
         self._copy: Any = None
         #: The bytes of the copy as it was made.
@@ -112,6 +120,8 @@ class View:
         stored = self.job.state
         if stored != self._seen:
             self._check_state()
+            if self._first is None and self._encoded is not None:
+                self._first = self._copy, self._encoded
             self._copy, self._encoded, _ = self.actor._quark_runner.state.load(stored, self.actor.upgrade)
             self._seen = stored
         return self._copy
@@ -131,14 +141,19 @@ class View:
 
     def forget_copy_if_stored(self) -> None:
         """Follows a turn that has changed the state, which may have stored the changes of the copy."""
-        with contextlib.suppress(TypeError):
-            is_changed = self._encoded is not None and self.actor._quark_runner.state.changed(self._copy, self._encoded) is not None
-            if is_changed and not differs(self._copy, self.actor._quark_state):
+        values, stored = self.actor._quark_runner.state, self.actor._quark_state
+        if self._encoded is not None and _is_changed(values, self._copy, self._encoded):
+            if not has_own_change(self._copy, values.read(self._encoded)[0], stored):
                 self._seen, self._encoded = NO_TURN, None
+        if self._first is not None and _is_changed(values, *self._first):
+            if not has_own_change(self._first[0], values.read(self._first[1])[0], stored):
+                self._first = None
 
     def check_unchanged(self) -> None:
         """Refuses changes of the copies, which are about to be dropped."""
         self._check_state()
+        if self._first is not None:
+            self._check("self.state", self.actor._quark_runner.state, *self._first)
         for watched in list(self._values.values()) if self._values else ():
             self._check(*watched)
 
@@ -147,10 +162,8 @@ class View:
             self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
 
     def _check(self, what: str, values: "Values", copy: Any, encoded: Optional[bytes]) -> None:
-        with contextlib.suppress(TypeError):
-            if values.changed(copy, encoded) is None:
-                return
-        self.actor._quark_runner.refuse_lost_change(self.job, what)
+        if _is_changed(values, copy, encoded) and has_own_change(copy, values.read(encoded)[0]):
+            self.actor._quark_runner.refuse_lost_change(self.job, what)
 
     def outside_turn(self, then: Callable[[], object]) -> None:
         """Calls a function once the method neither has a turn nor waits for one."""

@@ -14,7 +14,7 @@ from .signals import Signal
 Request = Union[Message, Batch, Signal]
 
 _PROBLEM = (
-    "a replay would send again what the job has sent through quark.sql or quark.sqlalchemy; "
+    "a replay would send again what the job may have sent through quark.sql or quark.sqlalchemy; "
     "move that transaction into a step, with .if_past('skip') for the jobs that have passed it"
 )
 
@@ -40,11 +40,9 @@ async def once_async(request: Request, send: Callable[[], Awaitable[Any]]) -> An
 
 
 def _recall(steps: _quark.Steps, request: Request) -> _quark.Recordings:
-    """What has a key may be sent again."""
-    sent = Batch.of_one(request) if isinstance(request, Message) else request
-    recordings, known = sent.recall(steps)
-    keys = [sent.key] if isinstance(sent, Signal) else [message.key for message in sent.messages]
-    if any(answer is not None and key is None for answer, key in zip(known, keys)):
+    """A key is no protection: it may have ended during a wait, or differ between the runs."""
+    recordings, known = (Batch.of_one(request) if isinstance(request, Message) else request).recall(steps)
+    if any(answer is not None for answer in known):
         hold_at_once(steps, _PROBLEM)
     return recordings
 

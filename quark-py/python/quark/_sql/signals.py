@@ -45,7 +45,7 @@ class Signal:
     def __init__(
         self, to: Receiver, name: str, value: object, key: Optional[str], jobs: Callable[[], _quark.Jobs]
     ) -> None:
-        self._to, self._fields, self._jobs, self.key = to, signal_fields(name, value, key), jobs, key
+        self._to, self._fields, self._jobs = to, signal_fields(name, value, key), jobs
 
     def send_now(self, is_awaited: bool) -> Any:
         """Returns whether there was a job. The signal for one job raises an error instead."""

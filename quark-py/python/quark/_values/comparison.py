@@ -29,6 +29,20 @@ def differs(sent: Any, got: Any) -> bool:
     return False
 
 
+def has_own_change(value: Any, before: Any, other: Any = _MISSING) -> bool:
+    """Returns whether a value has changed in a part that `other` does not have alike. Reading a defaultdict is no change."""
+    if type(value) is type(before) and (names := field_names(type(value))) is not None:
+        return any(has_own_change(*(getattr(one, name, _MISSING) for one in (value, before, other))) for name in names)
+    if type(value) is type(before) and isinstance(value, dict):
+        made = getattr(value, "default_factory", None) or (lambda: _MISSING)
+        stored = other if isinstance(other, dict) else before
+        parts = ([one[key] if key in one else made() for one in (value, before, stored)] for key in {**before, **value})
+        return any(has_own_change(*part) for part in parts)
+    if type(value) is type(before) is list and len(value) == len(before) and not any(map(has_own_change, value, before)):
+        return False
+    return all(differs(value, one) or differs(one, value) for one in (before, other))
+
+
 def check_same(sent: Any, got: Any) -> None:
     """Raises ``Unfit`` for the first difference between two values."""
     kind = type(sent)

@@ -457,7 +457,9 @@ class Step(_Entry[_Result], OneStep):
         """
         self._check_is_new()
         if self._plan.has_undo:
-            raise InvalidArgumentError(f"method={shortened(method)}: the step {self._plan.name!r} has a compensation already")
+            raise InvalidArgumentError(
+                f"method={shortened(method)}: the step {self._plan.name!r} has a compensation already"
+            )
         self._work.undo = Undo(self._level.steps, self._level.actor, method, values, names)
         self._plan.has_undo = True
         return self

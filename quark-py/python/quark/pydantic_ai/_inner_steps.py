@@ -61,7 +61,9 @@ class _WithoutUndo:
 
     def begin(self, plan: Any, *others: Any) -> Any:
         if plan.has_undo:
-            problem = f"the step {plan.name!r} has a compensation, but a chat keeps what a stopped or failed turn has done"
+            problem = (
+                f"the step {plan.name!r} has a compensation, but a chat keeps what a stopped or failed turn has done"
+            )
             raise final(UserError(f"{problem}; move the steps that belong together into a task, and make that a step"))
         step = self._native.begin(plan, *others)
         # Only functions have inner steps. That of a turn goes back to the native module, which takes no stand-in.
