@@ -90,11 +90,11 @@ class Admin:
         """Selects the jobs that fit all conditions.
 
         ``id`` is that of an actor or a task. ``status`` may also be ``open``, or ``problem`` for a job that has failed
-        or left a step with an unknown outcome, or a task that has timed out, unless it is dismissed. The times are those of a job's
-        end, or else of its start; a ``timedelta`` counts back from now. ``error`` is a part of the error, ``cause`` the
-        text of a :class:`Cause`, and ``argument`` a string or a number anywhere among the arguments. ``queue`` is the
-        one that a start has named, or else that of its task, and ``fairness_key`` the key of its start. An action
-        without any condition needs ``everything``.
+        or has a step with an unknown outcome, or a task that has timed out, unless it is dismissed. The times are those
+        of a job's end, or else of its start; a ``timedelta`` counts back from now. ``error`` is a part of the error,
+        ``cause`` the text of a :class:`Cause`, and ``argument`` a string or a number anywhere among the arguments.
+        ``queue`` is the one that a start has named, or else that of its task, and ``fairness_key`` the key of its
+        start. An action without any condition needs ``everything``.
         """
         texts = {"method": method, "status": status, "error": error, "cause": cause}
         texts.update(queue=queue, fairness_key=fairness_key)
