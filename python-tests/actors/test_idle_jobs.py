@@ -243,3 +243,20 @@ def test_a_timer_of_the_job_keeps_its_run_in_memory_and_one_of_others_does_not(l
             assert suspended == [False, False]
 
     pytest.importorskip(loops).run(main())
+
+
+async def test_the_suspension_of_a_job_does_not_look_at_the_tasks_of_all_others(quark_cluster, monkeypatch):
+    count, looks, suspended, all_tasks = 200, [], [], asyncio.all_tasks
+
+    @quark.task
+    async def awaits_approval() -> None:
+        try:
+            await quark.until("approved")
+        finally:
+            suspended.append(True)
+
+    async with quark_cluster.silo("a", tasks=[awaits_approval], max_tasks=count):
+        await quark.astart_many(awaits_approval.prepare() for _ in range(count))
+        monkeypatch.setattr(asyncio, "all_tasks", lambda *loop: looks.append(True) or all_tasks(*loop))
+        await quark_cluster.advance(minutes=1)
+    assert len(suspended) >= count > 2 * len(looks)

@@ -37,7 +37,8 @@ async def unwind(job: "Job", level: Optional[Level], error: BaseException) -> No
     is_failure = isinstance(error, Exception) and not job.is_cancelled
     try:
         if job.is_cancelled and isinstance(error, (Exception, asyncio.CancelledError)):
-            if (tasks := _others()) and job.steps().is_cleaning_up:
+            # Each suspension comes here, and must not look at the tasks of all other jobs.
+            if (level is None or level.steps.is_cleaning_up) and (tasks := _others()) and job.steps().is_cleaning_up:
                 await _end(tasks, [task for task in tasks if not is_cleaning_up(task)], None)
     finally:
         if level is not None:
