@@ -161,6 +161,7 @@ async def held_by_signal(cluster, task):
     info = await job.info()
     assert (info.status, info.unread_signals, refunds) == ("waiting", ("seats",), [])
     assert info.error.startswith('a signal does not fit the wait "seats"; send one that fits')
+    assert "expected int" in info.error and "PROTOCOL" not in info.error and "result" not in info.error
     return job
 
 

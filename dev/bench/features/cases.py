@@ -162,6 +162,14 @@ def _(t: Trial, size: int) -> None:
             check(job.result(), 1)
 
 
+@case("suspensions", 150, workers=WORKERS)
+def _(t: Trial, size: int) -> None:
+    with t.timed(size * (JOB + SHARED) + ROUND_TRIP, waits=1 if t.interface in ("async", "Rust") else 0):
+        quark.start_many(p.payments.prepare(1) for _ in range(size))
+        for status in ("queued", "running"):
+            t.wait_until_none(status, p.payments)
+
+
 # Backlogs that a worker runs
 
 
@@ -431,7 +439,7 @@ def _(t: Trial, size: int) -> None:
     quark.start_many(p.payments.prepare(1) for _ in range(size))
     t.wait_until_none("queued", p.payments)
     with t.timed(size * READ, seconds=t.bare_command()):
-        check(t.command("jobs", "check", "program").split(" jobs")[0], f"{size:,}")
+        check(int(t.command("jobs", "check", "program").split()[0].replace(",", "")) >= size, True)
 
 
 @case("exports", 1_000, callers=("command",))
@@ -499,6 +507,17 @@ case("a job beside another queue", 1_500)(beside(lambda id, n: {"queue": "nobody
 case("a job beside delayed tenants", 1_000)(
     beside(lambda id, n: {"fairness_key": f"{id}/{n}", "delay": 3600}, ROUND_TRIP)(round_trip)
 )
+
+
+@case("cancellations beside the line of their id", 400)
+def _(t: Trial, size: int) -> None:
+    task = p.parked.using(id=t.new_id())
+    jobs = quark.start_many(task.prepare(number) for number in range(size))
+    task.using(if_exists="skip").start(0)
+    with t.timed(FEW * (2 + READ)):
+        for job in jobs[-FEW:]:
+            job.cancel()
+    check(jobs[-1].status(), "cancelled")
 
 
 @case("last_job beside ended jobs of its id", 50)

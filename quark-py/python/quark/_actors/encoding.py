@@ -208,7 +208,7 @@ class Method:
         raise TypeError(f"{self.full_name}: the result {shortened(result)} cannot be encoded: {reason}")
 
 
-def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:
+def checked(full_name: str, converter: Converter, noun: str = "result") -> Callable[[bytes], Any]:
     """Returns a result decoder that raises a ``ProtocolError`` naming the method."""
     decode = converter.read
 
@@ -217,7 +217,7 @@ def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:
             return decode(reply)
         except Exception as error:
             shown = "…" if converter.has_secrets else shortened(shapes.data_of(reply))
-            raise ProtocolError(f"{full_name}: the result {shown} does not fit: {problem(error)}", delivered="yes") from error
+            raise ProtocolError(f"{full_name}: the {noun} {shown} does not fit: {problem(error)}", delivered="yes") from error
 
     return result
 

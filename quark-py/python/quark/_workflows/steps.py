@@ -31,7 +31,7 @@ from .._actors.interleaving import Discarded, View
 from .._actors.refusals import failure, first_verdict, is_own
 from .._actors.retries import Retry, RetryLater, final, is_final, sole_member
 from .._runtime import around, contexts, logging, requests
-from .._runtime.errors import CallCancelledError, ConflictError, HandlerFailedError, InvalidArgumentError
+from .._runtime.errors import CallCancelledError, ConflictError, HandlerFailedError, InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
@@ -677,10 +677,11 @@ class Wait(_Entry[_Result]):
     def _converted(self, signal: bytes) -> _Report:
         try:
             converter = result_converter(self._annotation, "json", Role.STEP)
-            value = checked(f"the signal {self._plan.signal or self._plan.name!r}", converter)(signal)
+            value = checked(f"the signal {self._plan.signal or self._plan.name!r}", converter, "value")(signal)
             return self._results.write(value)
         except Exception as error:
-            return requests.encodable(str(error)), None, False, "never", None
+            text = error.message if isinstance(error, QuarkError) else str(error)
+            return requests.encodable(text), None, False, "never", None
 
     def _look(self, state: Optional[tuple[int, bytes]]) -> Any:
         seen: Any = _Seen(self._level.job, state)
