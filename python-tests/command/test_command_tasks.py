@@ -231,6 +231,14 @@ def test_the_status_has_the_tasks_also_while_no_worker_runs():
     assert "0 silos\n\n1 job of approve waits, because no silo runs this type or task" in status.stdout
 
 
+def test_the_status_has_the_failed_jobs_also_while_no_worker_runs():
+    with open("hello.py", "a") as source:
+        source.write("@quark.task(retry=quark.Retry(attempts=1))\ndef down():\n    raise OSError('no mail')\n")
+    with worker():
+        assert "no mail" in run("call", "down").stderr
+    assert "1 job of down is a problem; see `quark jobs list down --status problem`" in run("status").stdout
+
+
 @pytest.mark.parametrize("server", ["postgres_url", "redis_url"])
 def test_the_status_of_a_database_without_workers_has_its_waiting_jobs(request, server, cluster_name):
     variables = {"QUARK_STORAGE": request.getfixturevalue(server), "QUARK_CLUSTER": cluster_name}

@@ -1,4 +1,4 @@
-"""The jobs that wait in a store while no silo runs, so that none can report them."""
+"""The jobs that wait in a store, and its problems, while no silo runs, so that none can report them."""
 
 from typing import Any, Optional
 
@@ -35,8 +35,12 @@ def problems(options: Options) -> list[dict[str, Any]]:
         output.warn(f"the jobs in the store cannot be counted: {error}")
         return []
     waiting = {name: sum(counts.get(status, 0) for status in _OPEN) for name, counts in totals.items()}
-    texts = [_text(name, count) for name, count in waiting.items() if count]
-    return [{"silo": None, "actor": None, "is_unhealthy": False, "kind": "noworker", "text": text} for text in texts]
+    found = [("noworker", _text(name, count)) for name, count in waiting.items() if count]
+    for name, counts in totals.items():
+        if count := counts.get("problem"):
+            jobs = f"1 job of {name} is a problem" if count == 1 else f"{count} jobs of {name} are problems"
+            found.append(("failed", f"{jobs}; see `quark jobs list {name} --status problem`"))
+    return [{"silo": None, "actor": None, "is_unhealthy": False, "kind": kind, "text": text} for kind, text in found]
 
 
 def storage(options: Options) -> Optional[str]:
