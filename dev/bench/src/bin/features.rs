@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use quark_actors::jobs::Jobs;
+use quark_actors::jobs::{Jobs, Starting};
 use quark_actors::messages::{Addressee as _, InOperation as _, Letter, Retry};
 use quark_actors::steps::{Limit, call_step, child_step, next_signal, race, sleep, step};
 use quark_actors::tasks::{Task, Worker};
@@ -135,7 +135,7 @@ async fn answer(jobs: &Jobs, request: &Value) -> std::result::Result<Value, Fail
                     other => return Err(format!("there is no option {other:?}").into()),
                 }
             }
-            let start = key.into_iter().fold(jobs.start(letter), |start, key| start.idempotency_key(key));
+            let start = key.into_iter().fold(jobs.start(letter), Starting::idempotency_key);
             start.await?.id().to_string().into()
         }
         "signal" => {
