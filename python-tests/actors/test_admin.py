@@ -492,7 +492,7 @@ async def test_forget_refuses_to_lose_an_undo_and_takes_a_single_job(quark_clust
         job = await started(silo, script)
         await quark_cluster.settle()
         [child] = await asyncio.to_thread(list, admin.jobs(mail)._inner)
-        for subject, problem in [((Order, "a"), "undo"), ((job,), "undo"), ((child,), "is a child")]:
+        for subject, problem in [((Order, "a"), "compensate"), ((job,), "compensate"), ((child,), "is a child")]:
             with pytest.raises(quark.InvalidArgumentError, match=problem):
                 await admin.forget(*subject)
         await job.signal("paid")
