@@ -41,11 +41,11 @@ pub use log_queue::{flush_log, log_to_stderr};
 #[doc(hidden)]
 pub use process_end::{end_process, kill_descendants, spare_present_descendants};
 pub use request_operations::{
-    are_calls_stopped, begin_step_span, call_counter, call_stopper, can_forward, count_failure, drop_shape,
-    end_turn, forward, interrupt_parts, key_watch, local_request, mark_after_failure, mark_as_task,
-    note_stored_key, parts_of, parts_progress, queued, redirect, refuse, refuse_in_place, report_failure,
-    report_job_end, report_recovery, report_unawaited, set_call_gate, set_recorder, set_turn, share_answer,
-    stand_in, start_in_place, unless_abandoned, waited, withdraw,
+    begin_step_span, call_counter, call_stopper, can_forward, count_failure, drop_shape, end_turn, forward,
+    interrupt_parts, key_watch, local_request, mark_after_failure, mark_as_task, note_stored_key, parts_of,
+    parts_progress, queued, redirect, refuse, refuse_in_place, report_failure, report_job_end,
+    report_recovery, report_unawaited, set_call_gate, set_recorder, set_turn, share_answer, stand_in,
+    start_in_place, unless_abandoned, waited, withdraw,
 };
 pub use request_scope::{RequestScope, inheriting};
 pub use runtime::{

@@ -36,12 +36,6 @@ pub fn mark_as_task(request: &crate::Request) {
     request.method_run().inspect(|run| run.mark_as_task());
 }
 
-/// Returns true while a [`call_stopper`] has the calls of a request's method fail.
-#[must_use]
-pub fn are_calls_stopped(request: &crate::Request) -> bool {
-    request.method_run().is_some_and(|run| run.cancellation().is_some())
-}
-
 /// Returns the function that tells whether a request's method has used a key that the program has given.
 #[doc(hidden)]
 pub fn key_watch(request: &crate::Request) -> impl Fn() -> bool + Send + Sync + use<> {

@@ -304,7 +304,7 @@ impl Request {
                 || py.import("quark._runtime.owner")?.call_method0("should_step_stop")?.is_truthy()?
                 || self.with(CoreRequest::is_abandoned));
         }
-        Ok(self.with(|request| host::are_calls_stopped(request) || request.is_abandoned()))
+        Ok(self.with(CoreRequest::is_abandoned))
     }
 
     /// The version of the view that the sender used to choose this silo.
