@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ::redis::aio::{ConnectionLike as _, PubSubSink, PubSubStream};
-use ::redis::{Cmd, RedisResult, Value};
+use ::redis::aio::{PubSubSink, PubSubStream};
+use ::redis::{Cmd, Value};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
@@ -67,37 +67,21 @@ pub struct RedisConnection {
 }
 
 impl RedisConnection {
-    /// Sends commands as a pipeline and returns their results. This is not a transaction. In a cluster, each command
-    /// reaches the node that holds its key: its first argument, or the first key of a script.
-    ///
-    /// # Errors
-    /// `STORAGE_UNAVAILABLE` if Redis refuses a command or is silent for 3 s. After a refusal, `delivered` is
-    /// `no`, although the other commands may have run, and the error is retryable if a new connection may lead to a
-    /// server that accepts the command. Without an answer, `delivered` is `unknown`.
-    pub async fn run(&self, commands: impl IntoIterator<Item = RedisCommand>) -> Result<Vec<RedisValue>> {
-        self.check_primary()?;
-        let mut pipeline = ::redis::pipe();
-        for command in commands {
-            pipeline.add_command(command.0);
-        }
-        let count = pipeline.len();
-        let responses = self.commands.clone().req_packed_commands(&pipeline, 0, count).await;
-        let responses = responses.map_err(|error| unavailable(&error.into(), Delivered::Unknown, false))?;
-        let responses: RedisResult<Vec<_>> = responses.into_iter().map(Value::extract_error).collect();
-        values(responses.map_err(StoreError::from))
-    }
-
     /// Sends a command to each server that holds keys, and returns the results. Leaves out nodes that do not answer.
     ///
     /// # Errors
-    /// The same as for [`run`](Self::run), except that `delivered` is always `no`.
+    /// `STORAGE_UNAVAILABLE` if Redis refuses the command or is silent for 3 s. `delivered` is always `no`.
     pub async fn run_on_all_servers(&self, command: RedisCommand) -> Result<Vec<RedisValue>> {
         self.check_primary()?;
         values(self.commands.query_all_servers(command.0).await)
     }
 
-    /// Same as [`run`](Self::run), but with a result for each command, and none is repeated after it may have run. Each
-    /// server gets one pipeline, and `replicas` of its replicas must confirm it within 1 s.
+    /// Sends commands and returns a result for each. This is not a transaction, and no command is repeated after it may have run. In a
+    /// cluster, each command reaches the node that holds its key: its first argument, or the first key of a script. Each server gets one
+    /// pipeline, and `replicas` of its replicas must confirm it within 1 s.
+    ///
+    /// A result is `STORAGE_UNAVAILABLE` if Redis refuses the command or is silent for 3 s. After a refusal, `delivered` is `no`, and the
+    /// error is retryable if a new connection may lead to a server that accepts the command. Without an answer, `delivered` is `unknown`.
     #[doc(hidden)]
     pub async fn run_each(&self, commands: Vec<RedisCommand>, replicas: u16) -> Vec<Result<RedisValue>> {
         if let Err(error) = self.check_primary() {
