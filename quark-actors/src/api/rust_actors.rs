@@ -30,7 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use quark_core::host::{RequestScope, Starters};
-use quark_core::{BoxFuture, Caller, Error, ErrorKind, Request, Result, SiloBuilder, SiloConfig, Text};
+use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result, SiloBuilder, SiloConfig, Text};
 
 use self::activate_and_deactivate_hooks::{activate, deactivate, load};
 use self::actor_trait::Actor;
@@ -42,6 +42,7 @@ use crate::base::codec::{decode_state, encode_state};
 use crate::host::actor_type::ActorType;
 use crate::host::{Door, Failure, Host, HostAssignment, Options, StoredState, TaskSlots, Work, open_store};
 use crate::persist::settings::OperationOptions;
+use crate::values::refusal::respond;
 
 /// Adds actors to a silo.
 pub trait WithActors: Sized {
@@ -327,7 +328,7 @@ async fn run<A: Actor>(shared: &Shared<A>, mut assignment: RustAssignment) -> Op
                 until_cancelled(&mut assignment, run).await
             };
             quark_core::host::end_turn(&mut request);
-            end_turn(assignment, live, turn, ended, |ended| answer(request, ended))
+            end_turn(assignment, live, turn, ended, |ended| respond(request, ended))
         }
         (Work::Granted(change), Some(live)) => {
             Box::pin(granted(shared, assignment, live, ticket::<A>(change))).await
@@ -381,13 +382,6 @@ async fn tick<A: Actor>(
 fn is_turn<A: Actor>(method: &str) -> bool {
     let is_public = A::METHODS.iter().any(|(name, _)| *name == method) && !A::INTERLEAVED.contains(&method);
     is_public || A::PRIVATE.contains(&method)
-}
-
-fn answer(mut request: Request, result: Result<Bytes>) {
-    match result {
-        Ok(reply) => drop(request.reply(reply)),
-        Err(error) => request.refuse(error),
-    }
 }
 
 /// Reads a state with the type's schema; the default if there is none.

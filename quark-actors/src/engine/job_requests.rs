@@ -18,21 +18,19 @@ use crate::base::long_poll::hold_time;
 use crate::persist::type_context::{TypeContext, silo_ended};
 use crate::rules::jobs::{JobId, JobRecord, JobStatus};
 use crate::values::letter::Letter;
+use crate::values::refusal::respond;
 
 /// A call of a job is told this long before its deadline that the job goes on.
 const ANSWER_TIME: Duration = Duration::from_millis(300);
 
 /// Handles [`ASK`](book::ASK).
-pub(crate) async fn answer(dispatcher: Arc<Dispatcher>, mut request: Request) {
+pub(crate) async fn answer(dispatcher: Arc<Dispatcher>, request: Request) {
     let answered = tokio::select! {
         biased;
         answered = answer_question(&dispatcher, &request) => answered,
         () = request.abandoned() => Err(Error::new(ErrorKind::Cancelled, "the caller has given up")),
     };
-    match answered {
-        Ok(answer) => drop(request.reply(answer.encode_to_vec())),
-        Err(error) => request.refuse(error),
-    }
+    respond(request, answered.map(|answer| answer.encode_to_vec().into()));
 }
 
 async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Result<Answer> {
@@ -83,7 +81,7 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
 }
 
 /// Handles a plain call of a job: starts it, and answers with its outcome.
-pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
+pub(crate) async fn call(context: Arc<TypeContext>, request: Request) {
     let called = async {
         let (caller, envelope) = (context.caller().ok_or_else(silo_ended)?, request.envelope());
         let (encoding, key) =
@@ -112,8 +110,6 @@ pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
             () = context.stop_begins() => Err(Error::new(ErrorKind::ConnectionLost, format!("the silo stops, and the job {job} goes on"))),
         }
     };
-    match called.await {
-        Ok(reply) => drop(request.reply(reply)),
-        Err(error) => request.refuse(error),
-    }
+    let result = called.await;
+    respond(request, result);
 }

@@ -38,6 +38,7 @@ use crate::base::clock::{Alarm, Clock, Poller, WorkGuard};
 use crate::persist::StoreLink;
 use crate::persist::type_context::TypeContext;
 use crate::storage::{ActorKey, PARTITIONS, Store};
+use crate::values::refusal::respond;
 
 /// The actor type whose ring shares out the partitions for reminders.
 const REMINDERS: &str = "quark.reminders";
@@ -286,10 +287,8 @@ impl Handler for ScannerHandler {
             (ENQUEUE | ASK, Some((caller, runtime))) if self.is_for_messages => {
                 let caller = caller.clone();
                 runtime.spawn(async move {
-                    match shared.stand_in(&caller, &request).await {
-                        Ok(reply) => drop(request.reply(reply)),
-                        Err(error) => request.refuse(error),
-                    }
+                    let result = shared.stand_in(&caller, &request).await;
+                    respond(request, result);
                 });
             }
             (ENQUEUE | ASK, None) => {

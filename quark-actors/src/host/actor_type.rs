@@ -36,6 +36,7 @@ use crate::rules::runs::{Operation, Purpose};
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
 use crate::storage::{Committer, Store};
+use crate::values::refusal::respond;
 use crate::values::task_slots::TaskSlots;
 
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
@@ -349,7 +350,7 @@ impl<H: Host> Drop for ActorType<H> {
 }
 
 /// Handles the request to store a message from outside.
-async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Request) {
+async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, request: Request) {
     let (context, hosted) = (directory.context(), directory.runner());
     let taken = async {
         context.check_queues()?;
@@ -363,10 +364,8 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
         let writer = StartWriter::new(context.link()?, wake, Some(own_type));
         intake::take_in(&request, writer, |body| context.check_message(body).map(Some)).await
     };
-    match taken.await {
-        Ok(reply) => drop(request.reply(reply)),
-        Err(error) => request.refuse(error),
-    }
+    let result = taken.await;
+    respond(request, result);
 }
 
 /// Waits for at most `interval`. A type without work waits longer, unless work arrives, and then true is returned.

@@ -12,10 +12,11 @@ use crate::engine::actors::interleave::PATIENCE;
 use crate::engine::actors::interleave::wire::{RUN, WireChanges, WireLent, WireWish, claim_of};
 use crate::persist::type_context::silo_ended;
 use crate::rules::actors::Failure;
+use crate::values::refusal::respond;
 
 /// Runs the turn of a [`LEND`](crate::engine::actors::interleave::wire::LEND) on its borrower.
 pub(super) async fn lend<H: Host>(mut assignment: HostAssignment<H>) {
-    let Some(Work::Turn(mut request)) = assignment.take_work() else { return };
+    let Some(Work::Turn(request)) = assignment.take_work() else { return };
     let (slot, number) = (assignment.slot().clone(), assignment.number());
     let (context, claim) = (slot.context(), claim_of(&request));
     let (cancel, cancelled) = oneshot::channel::<()>();
@@ -40,11 +41,7 @@ pub(super) async fn lend<H: Host>(mut assignment: HostAssignment<H>) {
     };
     let next = match returned.await {
         Ok(Ok(success)) => {
-            let answer = move |stored: Result<()>| match stored {
-                Ok(()) => drop(request.reply(Bytes::new())),
-                Err(error) => request.refuse(error),
-            };
-            assignment.succeed(answer, success)
+            assignment.succeed(|stored| respond(request, stored.map(|()| Bytes::new())), success)
         }
         Ok(Err(failure)) => assignment.failed(|error| request.refuse(error), failure),
         // The actor has done nothing wrong.
@@ -55,14 +52,11 @@ pub(super) async fn lend<H: Host>(mut assignment: HostAssignment<H>) {
 }
 
 /// Handles [`SAVE`](crate::engine::actors::interleave::wire::SAVE).
-pub(crate) fn save_remote_turn<H: Host>(slot: Option<HostSlot<H>>, mut request: Request) {
+pub(crate) fn save_remote_turn<H: Host>(slot: Option<HostSlot<H>>, request: Request) {
     let number = WireChanges::assignment_of(request.payload().clone());
     let (Some(slot), Ok(Ok(success))) = (slot, WireChanges::read(request.payload().clone())) else {
         return request.refuse(Error::new(ErrorKind::HandlerFailed, "the loan has ended; nothing is stored"));
     };
-    let answer = Box::new(move |saved: Result<bool>| match saved {
-        Ok(_) => drop(request.reply(Bytes::new())),
-        Err(error) => request.refuse(error),
-    });
+    let answer = Box::new(move |saved: Result<bool>| respond(request, saved.map(|_| Bytes::new())));
     slot.tell(|actor, cx| actor.save(cx, number, success, answer));
 }

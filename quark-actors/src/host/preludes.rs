@@ -17,6 +17,7 @@ use crate::persist::turn_changes::TurnChanges;
 use crate::rules::actors::{Duty, Entry, Failure, Success};
 use crate::rules::runs::Purpose;
 use crate::rules::runs::keys::KeyedAttempt;
+use crate::values::refusal::respond;
 
 /// Checks that the actor has not given up an assignment while it waited for the store. Its object would be outdated.
 fn check_in_time<H: Host>(slot: &HostSlot<H>, number: u64) -> Result<()> {
@@ -120,11 +121,8 @@ pub(super) async fn declaration<H: Host>(slot: HostSlot<H>, mut assignment: Assi
 
 /// Ends a turn that runs no method.
 fn store_without_host<H: Host>(slot: &HostSlot<H>, assignment: AssignmentOf<H>, changes: TurnChanges) {
-    let Duty::Turn(mut request, _) = assignment.duty else { return };
-    let answer = Box::new(move |stored| match stored {
-        Ok(_) => drop(request.reply(Bytes::new())),
-        Err(error) => request.refuse(error),
-    });
+    let Duty::Turn(request, _) = assignment.duty else { return };
+    let answer = Box::new(move |stored: Result<bool>| respond(request, stored.map(|_| Bytes::new())));
     slot.tell(|actor, cx| {
         actor.done(cx, assignment.number, Success { state: None, changes }, answer);
         if slot.context().is_task() {

@@ -1,6 +1,7 @@
 //! Refusals with fields, in the form that all languages share.
 
-use quark_core::{Error, ErrorKind};
+use bytes::Bytes;
+use quark_core::{Error, ErrorKind, Request};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -132,6 +133,14 @@ fn split<R: Refusal>(refusal: &R) -> serde_json::Result<(String, Fields)> {
         name,
         named.map_or_else(|_| Fields::from([(UNNAMED.to_owned(), content)]), Option::unwrap_or_default),
     ))
+}
+
+/// Replies to a request, or refuses it.
+pub(crate) fn respond(mut request: Request, result: Result<Bytes, Error>) {
+    match result {
+        Ok(reply) => drop(request.reply(reply)),
+        Err(error) => request.refuse(error),
+    }
 }
 
 #[cfg(test)]

@@ -17,10 +17,11 @@ use super::job_steps::JobSteps;
 use super::job_wakers::watched;
 use super::method_errors::{MethodError, caller_error, panicked};
 use super::turn::Turn;
-use super::{Live, RustAssignment, RustHost, Shared, answer};
+use super::{Live, RustAssignment, RustHost, Shared};
 use crate::base::codec::encode;
 use crate::host::{Door, DueCall, Failure, JobResult, TurnChanges, Turns};
 use crate::rules::runs::{Operation, OperationKind};
+use crate::values::refusal::respond;
 
 /// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
 pub struct Beside<S> {
@@ -186,7 +187,7 @@ pub(super) async fn run_interleaved<A: Actor>(
     let stored = match shared.read(&live.actor, assignment.state()) {
         Ok(stored) => stored,
         Err(error) => {
-            return assignment.failed(|error| answer(request, Err(error)), Failure::new(error, false));
+            return assignment.failed(|error| respond(request, Err(error)), Failure::new(error, false));
         }
     };
     let turns = Arc::new(assignment.turns());
@@ -250,7 +251,7 @@ pub(super) async fn run_interleaved<A: Actor>(
     quark_core::host::end_turn(&mut request);
     match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
         Ok(reply) => {
-            assignment.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default())
+            assignment.done(|done| respond(request, done.map(|()| reply)), None, TurnChanges::default())
         }
         Err(error) => {
             // The method has run, and its earlier turns may be stored. So a turn that was denied is its own failure.
@@ -259,7 +260,7 @@ pub(super) async fn run_interleaved<A: Actor>(
             let is_refusal = !error.is_failure(&Door::of(&assignment));
             let error = caller_error(error, own.as_ref(), assignment.operation());
             let failure = Failure { error, changed: false, is_refusal };
-            assignment.failed(|error| answer(request, Err(error)), failure)
+            assignment.failed(|error| respond(request, Err(error)), failure)
         }
     }
 }

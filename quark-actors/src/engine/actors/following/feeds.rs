@@ -17,6 +17,7 @@ use crate::base::long_poll::hold_time;
 use crate::storage::commit::Found;
 use crate::storage::{ActorKey, Committer};
 use crate::values::collection_rows::{Index, ItemChanges, Kind, Query, Wanted, check_name};
+use crate::values::refusal::respond;
 
 /// The longest time for which a poll waits.
 const MAX_WAIT: Duration = Duration::from_secs(20);
@@ -62,7 +63,7 @@ impl Feeds {
     /// has ended.
     pub(crate) fn take(
         self: &Arc<Self>,
-        mut request: Request,
+        request: Request,
         store: Committer,
         (encoding, logs): (Text, Option<&[Text]>),
         max_payload: usize,
@@ -88,12 +89,8 @@ impl Feeds {
                 error = super::store_is_late(&request) => Err(error),
                 () = request.abandoned() => return,
             };
-            match answer {
-                Ok(batch) => {
-                    drop(request.reply(Batch { encoding: encoding.into(), ..batch }.encode_to_vec()));
-                }
-                Err(error) => request.refuse(error),
-            }
+            let encoded = |batch| Batch { encoding: encoding.into(), ..batch }.encode_to_vec().into();
+            respond(request, answer.map(encoded));
         }
     }
 
