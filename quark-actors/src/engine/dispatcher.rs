@@ -27,8 +27,8 @@ use super::runs::holders::{Answer, Question};
 use super::runs::rounds::{Kind, Next, Rounds, Source};
 use super::runs::scope::RunScope;
 use super::runs::strangers::Strangers;
-use super::scanner;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
+use super::{job_census, scanner};
 use crate::base::clock::{Alarm, WorkGuard};
 use crate::engine::actors::directory::Mailboxes;
 use crate::persist::Draft;
@@ -507,7 +507,7 @@ impl Dispatcher {
     }
 
     fn trouble(&self, count: u64, cause: JobCause) -> JobTrouble {
-        JobTrouble { actor_type: self.context.name().to_string(), count, cause, ..JobTrouble::default() }
+        job_census::trouble_of_type(self.context.name(), count, cause)
     }
 
     /// Takes the number of the tasks that the worker has read, and that have been ready for some time.
@@ -545,17 +545,8 @@ impl Dispatcher {
         let slow: Vec<_> = slow.collect();
         let count = slow.len() as u64;
         let (job, Slow { step, time, usual }) = slow.into_iter().max_by_key(|(_, slow)| slow.time)?;
-        Some(JobTrouble {
-            actor_type: self.context.name().to_string(),
-            count,
-            job: job.id().to_string(),
-            actor_id: job.actor().actor_id.to_string(),
-            cause: JobCause::Slow {
-                step,
-                seconds: time.as_secs_f64(),
-                usual: usual.map(|usual| usual.as_secs_f64()),
-            },
-        })
+        let (seconds, usual) = (time.as_secs_f64(), usual.map(|usual| usual.as_secs_f64()));
+        Some(job_census::trouble(job.id(), count, JobCause::Slow { step, seconds, usual }))
     }
 
     /// Returns the problem for the silo's health.

@@ -77,12 +77,8 @@ impl Findings {
             .backlogs
             .iter()
             .filter(|(name, it)| it.waiting_jobs > 0 && view.ring_of_actors(name).is_empty());
-        self.troubles.extend(waiting.map(|(name, backlog)| JobTrouble {
-            actor_type: name.clone(),
-            count: backlog.waiting_jobs,
-            cause: JobCause::NoWorker,
-            ..JobTrouble::default()
-        }));
+        let troubles = waiting.map(|(name, it)| trouble_of_type(name, it.waiting_jobs, JobCause::NoWorker));
+        self.troubles.extend(troubles);
     }
 }
 
@@ -169,12 +165,7 @@ async fn count(link: &StoreLink, known: &mut BTreeMap<Text, Problems>) -> Result
     findings.troubles.extend(skipping.into_iter().flatten());
     for actor_type in controls::read::<Orders>(link).await?.paused.into_keys() {
         let count = findings.backlogs.get(&actor_type).map_or(0, |backlog| backlog.waiting_jobs);
-        findings.troubles.push(JobTrouble {
-            actor_type,
-            count,
-            cause: JobCause::PausedType,
-            ..JobTrouble::default()
-        });
+        findings.troubles.push(trouble_of_type(&actor_type, count, JobCause::PausedType));
     }
     findings
         .troubles
@@ -182,9 +173,14 @@ async fn count(link: &StoreLink, known: &mut BTreeMap<Text, Problems>) -> Result
     Ok(findings)
 }
 
-fn trouble(job: &JobId, count: u64, cause: JobCause) -> JobTrouble {
+pub(crate) fn trouble(job: &JobId, count: u64, cause: JobCause) -> JobTrouble {
     let (actor_type, actor_id) = (job.actor().actor_type.to_string(), job.actor().actor_id.to_string());
     JobTrouble { actor_type, count, job: job.to_string(), actor_id, cause }
+}
+
+/// Returns a trouble that names no job.
+pub(crate) fn trouble_of_type(actor_type: &str, count: u64, cause: JobCause) -> JobTrouble {
+    JobTrouble { actor_type: actor_type.to_owned(), count, cause, ..JobTrouble::default() }
 }
 
 /// Names the jobs of a type for which later times of its declared crons wait.

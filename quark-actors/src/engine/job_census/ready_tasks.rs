@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quark_core::metrics::{Instrument, InstrumentKind, JobCause, JobTrouble, MetricSet};
 use quark_core::{SiloInfo, Text, View};
 
+use super::trouble_of_type;
 use super::waiting::{ForWorker, Waiting};
 
 const READY: Instrument = Instrument {
@@ -86,12 +87,8 @@ impl ReadyTasks {
                 silo.tasks.queue_of(name).is_some() || silo.actors.iter().any(|own| own == name.as_str())
             };
             let is_taken = view.silos().any(|silo| silo.tasks.takes(queue) && has_task(silo));
-            (!is_taken).then(|| JobTrouble {
-                actor_type: name.to_string(),
-                count: ready.count,
-                cause: JobCause::Queue { name: queue.to_string() },
-                ..JobTrouble::default()
-            })
+            (!is_taken)
+                .then(|| trouble_of_type(name, ready.count, JobCause::Queue { name: queue.to_string() }))
         };
         self.ready.iter().filter_map(trouble).collect()
     }

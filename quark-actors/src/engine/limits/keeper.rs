@@ -21,6 +21,7 @@ use super::offers;
 use super::waiting_keys::WaitingKeys;
 use crate::base::clock::{Alarm, Clock, WorkGuard};
 use crate::engine::growth::Growth;
+use crate::engine::job_census::trouble_of_type;
 use crate::engine::messages::due_queues::horizon;
 use crate::engine::wakeup::{Receivers, Wakeup};
 use crate::persist::rows::Rows;
@@ -126,11 +127,8 @@ impl Handler for Woken {
             |id: &Text| self.0.silo.get().is_some_and(|(caller, _)| caller.owns(LIMITS, id).unwrap_or(false));
         lines.retain(|id, _| is_own(id));
         self.0.long_lines.lock().expect("no panic while locked").retain(|id, _| is_own(id));
-        let growing = lines.iter().filter(|(_, line)| line.is_growing(now)).map(|(id, line)| JobTrouble {
-            actor_type: LIMITS.to_owned(),
-            count: line.length() as u64,
-            cause: JobCause::Limit { name: shown(id).to_owned() },
-            ..JobTrouble::default()
+        let growing = lines.iter().filter(|(_, line)| line.is_growing(now)).map(|(id, line)| {
+            trouble_of_type(LIMITS, line.length() as u64, JobCause::Limit { name: shown(id).to_owned() })
         });
         let mut growing: Vec<_> = growing.collect();
         growing.sort_by_key(|trouble| std::cmp::Reverse(trouble.count));

@@ -7,6 +7,7 @@ use quark_core::metrics::{JobCause, JobTrouble};
 use quark_core::{Text, View};
 
 use super::declared_crons;
+use crate::engine::job_census::trouble_of_type;
 use crate::storage::DueReminder;
 use crate::values::start_options::TASK_METHOD;
 
@@ -35,17 +36,11 @@ impl UnservedSchedules {
     }
 
     pub(crate) fn troubles(&self, view: &View) -> Vec<JobTrouble> {
-        let mut by_task = BTreeMap::<_, u64>::new();
+        let mut by_task = BTreeMap::<String, u64>::new();
         for (task, count) in self.counts().values().flatten() {
             *by_task.entry(task.to_string()).or_default() += count;
         }
         by_task.retain(|task, _| view.ring_of_actors(task).is_empty());
-        let trouble = |(actor_type, count)| JobTrouble {
-            actor_type,
-            count,
-            cause: JobCause::Schedules,
-            ..JobTrouble::default()
-        };
-        by_task.into_iter().map(trouble).collect()
+        by_task.iter().map(|(task, count)| trouble_of_type(task, *count, JobCause::Schedules)).collect()
     }
 }
