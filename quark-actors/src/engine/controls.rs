@@ -165,13 +165,7 @@ impl KnownOrders {
         let is_first_with_jobs = has_jobs && !self.has_jobs.swap(true, Ordering::AcqRel);
         let read = |interval| {
             let (this, link, stop) = (self.clone(), link.clone(), context.clone());
-            context.spawn(async move {
-                tokio::select! {
-                    biased;
-                    () = stop.stop_begins() => {}
-                    () = this.follow(&link, stop.caller(), interval) => {}
-                }
-            });
+            context.spawn(async move { stop.until_stop(this.follow(&link, stop.caller(), interval)).await });
         };
         if is_first_with_jobs {
             read(INTERVAL);

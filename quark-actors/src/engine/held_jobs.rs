@@ -73,11 +73,7 @@ struct HeldJobs {
 impl HeldJobs {
     async fn run(mut self) {
         let (context, alarm) = (self.context.clone(), self.alarm.clone());
-        tokio::select! {
-            biased;
-            () = context.stop_begins() => {}
-            () = self.work() => {}
-        }
+        context.until_stop(self.work()).await;
         alarm.end();
     }
 

@@ -363,6 +363,15 @@ impl TypeContext {
             reached.await;
         }
     }
+
+    /// Runs this work until it ends, or until the silo begins to stop.
+    pub(crate) async fn until_stop(&self, work: impl Future<Output = ()>) {
+        tokio::select! {
+            biased;
+            () = self.stop_begins() => {}
+            () = work => {}
+        }
+    }
 }
 
 pub(crate) fn needs_store(what: &str) -> Error {

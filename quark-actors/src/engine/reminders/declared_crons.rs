@@ -117,12 +117,7 @@ pub(crate) fn keep(context: &Arc<TypeContext>, caller: &Caller) {
         return;
     }
     let (this, own) = (context.clone(), caller.clone());
-    context.spawn(async move {
-        tokio::select! {
-            () = this.stop_begins() => {}
-            () = outlast_withdrawn(&this, &own) => {}
-        }
-    });
+    context.spawn(async move { this.until_stop(outlast_withdrawn(&this, &own)).await });
     if context.operations().crons.is_empty() {
         return;
     }
@@ -133,10 +128,7 @@ pub(crate) fn keep(context: &Arc<TypeContext>, caller: &Caller) {
     clock.add_poller(Arc::downgrade(&(keeper.clone() as Arc<dyn Poller>)));
     keeper.request_poll(None);
     context.spawn(async move {
-        tokio::select! {
-            () = keeper.context.stop_begins() => {}
-            () = keeper.run() => {}
-        }
+        keeper.context.until_stop(keeper.run()).await;
         keeper.alarm.end();
     });
 }
