@@ -461,7 +461,7 @@ impl JobHandle {
     /// answer, or if the store has not kept them. Not a stable interface.
     #[doc(hidden)]
     pub async fn info_with_arguments(&self) -> Result<(JobInfo, Option<(String, Bytes)>)> {
-        let question = Question { wants_arguments: true, ..self.question(Topic::Status) };
+        let question = Question { wants_arguments: true, ..Question::about(&self.id, Topic::Status) };
         let job = match self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await {
             Err(error) if error.kind() == ErrorKind::PayloadTooLarge => self.record().await?,
             answer => answer?.jobs.pop().unwrap_or_default(),
@@ -475,7 +475,7 @@ impl JobHandle {
     pub async fn steps(&self) -> Result<Vec<StepInfo>> {
         let (mut job, mut rows, mut after) = (None, Vec::new(), None);
         loop {
-            let question = Question { after, ..self.question(Topic::Steps) };
+            let question = Question { after, ..Question::about(&self.id, Topic::Steps) };
             let mut page = self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await?;
             job = job.or(page.jobs.pop());
             rows.append(&mut page.rows);
@@ -540,7 +540,7 @@ impl JobHandle {
     /// One that is held does so too. With `force`, it skips the stored steps that it does not come to, and drops the stored arguments and
     /// fields that it does not know.
     pub async fn retry(&self, force: bool) -> Result<()> {
-        let question = Question { is_forced: force, ..self.question(Topic::Retry) };
+        let question = Question { is_forced: force, ..Question::about(&self.id, Topic::Retry) };
         self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await.map(drop)
     }
 
@@ -556,9 +556,5 @@ impl JobHandle {
     #[doc(hidden)]
     pub async fn start_values(&self) -> Result<(Bytes, i16)> {
         self.jobs.in_store_only()?.start_values(&self.id).await
-    }
-
-    fn question(&self, topic: Topic) -> Question {
-        Question { topic: topic as i32, subject: self.id.message().to_string(), ..Question::default() }
     }
 }

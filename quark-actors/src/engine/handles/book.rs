@@ -82,6 +82,13 @@ pub(crate) struct Cursor {
     position: Option<u64>,
 }
 
+impl Question {
+    /// Returns a question about one job.
+    pub(crate) fn about(job: &JobId, topic: Topic) -> Self {
+        Self { topic: topic as i32, subject: job.message().to_string(), ..Self::default() }
+    }
+}
+
 impl Cursor {
     fn of(job: &JobCursor) -> Self {
         let (stage, since) = (job.stage.as_str().to_owned(), to_millis(job.since));

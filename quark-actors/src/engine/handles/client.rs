@@ -162,9 +162,7 @@ impl JobClient {
         topic: Topic,
         timeout: Option<Duration>,
     ) -> Result<JobRecord> {
-        let question =
-            Question { topic: topic as i32, subject: job.message().to_string(), ..Question::default() };
-        Ok(self.ask(job.actor(), &question, timeout).await?.jobs.pop().unwrap_or_default())
+        Ok(self.ask(job.actor(), &Question::about(job, topic), timeout).await?.jobs.pop().unwrap_or_default())
     }
 
     /// Stores a signal with a job. Returns the job instead if that has ended.
@@ -174,12 +172,7 @@ impl JobClient {
         signal: Signal,
         timeout: Option<Duration>,
     ) -> Result<Option<JobRecord>> {
-        let question = Question {
-            topic: Topic::Signal as i32,
-            subject: job.message().to_string(),
-            signal: Some(signal),
-            ..Question::default()
-        };
+        let question = Question { signal: Some(signal), ..Question::about(job, Topic::Signal) };
         let mut answer = self.ask(job.actor(), &question, timeout).await?;
         Ok((!answer.has_signal).then(|| answer.jobs.pop().unwrap_or_default()))
     }
@@ -198,12 +191,7 @@ impl JobClient {
         loop {
             listener.iter_mut().for_each(|listener| listener.follow(hints::end(&job)));
             let is_known = polls % CHECK_EVERY != 0;
-            let question = Question {
-                topic: Topic::Outcome as i32,
-                subject: job.message().to_string(),
-                is_known,
-                ..Question::default()
-            };
+            let question = Question { is_known, ..Question::about(&job, Topic::Outcome) };
             let asked = unless_cancelled(self.answer_and_source(job.actor(), &question, Some(3 * HOLD)));
             let late = || {
                 let seconds = timeout.unwrap_or_default().as_secs_f64();
