@@ -41,8 +41,9 @@ impl From<Asker> for Level {
     }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) enum Activity {
+    #[default]
     Works,
     Waits(Wait),
     /// It goes on in the next run.
@@ -114,6 +115,7 @@ enum Need {
     Told,
 }
 
+#[derive(Default)]
 struct Step {
     outer: u64,
     path: StepPath,
@@ -152,30 +154,7 @@ struct Step {
 
 impl Step {
     fn new(outer: u64, path: StepPath, takes_none: Option<&'static str>) -> Self {
-        let (attempt, inner, names, has_effects, has_used_key, is_finishing, signal) = Default::default();
-        let activity = Activity::Works;
-        Self {
-            outer,
-            path,
-            attempt,
-            inner,
-            is_duplicate: false,
-            names,
-            takes_none,
-            activity,
-            has_effects,
-            has_used_key,
-            is_finishing,
-            signal,
-            past: None,
-            skips: Vec::new(),
-            is_aside: false,
-            is_added: false,
-            is_at_front: false,
-            has_late_branches: false,
-            need: Need::Wanted,
-            host_waits: false,
-        }
+        Self { outer, path, takes_none, ..Self::default() }
     }
 }
 
