@@ -20,6 +20,7 @@ const WITHOUT_FILE: &str = "so a crash of it would lose confirmed jobs and state
     and keep that in its configuration. Where that is not offered, add replicas=1 to the URL, or allow_loss=true to accept the loss";
 
 /// What all connections of a store know about it.
+#[derive(Default)]
 pub(super) struct Checks {
     /// The URL without passwords, for errors.
     url: String,
@@ -49,20 +50,8 @@ pub(super) struct Header {
 
 impl Checks {
     pub(super) fn new(url: String, cluster: &str, needs_file: bool) -> Self {
-        let (known_id, known_since, is_prepared, emptied, is_admitted, is_converter) = Default::default();
         let (key, conversion_key) = (store_key(cluster), conversion_key(cluster));
-        Self {
-            url,
-            key,
-            conversion_key,
-            needs_file,
-            known_id,
-            known_since,
-            is_prepared,
-            emptied,
-            is_admitted,
-            is_converter,
-        }
+        Self { url, key, conversion_key, needs_file, ..Self::default() }
     }
 
     /// Checks the settings of the servers, and the format and id of the store.
