@@ -140,17 +140,12 @@ pub(crate) fn declare_secrets(context: &Arc<TypeContext>, mut places: Vec<Text>)
 }
 
 /// The orders as one silo knows them.
+#[derive(Default)]
 pub(super) struct KnownOrders {
     /// `None` before the first read.
     last: watch::Sender<Option<(Arc<Orders>, Option<Tag>)>>,
     has_jobs: AtomicBool,
     has_reader: Once,
-}
-
-impl Default for KnownOrders {
-    fn default() -> Self {
-        Self { last: watch::Sender::new(None), has_jobs: AtomicBool::new(false), has_reader: Once::new() }
-    }
 }
 
 impl KnownOrders {
