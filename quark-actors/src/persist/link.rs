@@ -175,7 +175,7 @@ impl StoreLink {
         rows: Rows,
     ) -> Result<bool> {
         let tags = Some((expects, Tag::random()));
-        let draft = Draft { tags, state, reminders: Vec::new(), amends: None, rows, ends_watch: false };
+        let draft = Draft { tags, state, rows, ..Draft::default() };
         Ok(self.commit(actor, silo, draft).await?.outcome.is_stored())
     }
 

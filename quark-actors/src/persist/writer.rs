@@ -113,6 +113,7 @@ pub(crate) enum Action<W> {
 }
 
 /// A commit that still lacks the times of the store's clock.
+#[derive(Default)]
 pub(crate) struct Draft {
     /// The expected tag and the new one; `None` if the record is left alone.
     pub(super) tags: Option<(Option<Tag>, Tag)>,
@@ -605,14 +606,7 @@ impl<W> RecordWriter<W> {
             ends_watch: false,
         };
         let is_watch = need == Need::Write && matches!(command, Some(WriterCommand::Watch(..)));
-        let mut draft = Draft {
-            tags: None,
-            state: StateChange::Keep,
-            reminders: Vec::new(),
-            amends: None,
-            rows: Rows::default(),
-            ends_watch: false,
-        };
+        let mut draft = Draft::default();
         let mut writes_state = need == Need::Flush;
         match (need, command) {
             (Need::Read, _) => {

@@ -136,9 +136,10 @@ impl RecordChange {
 }
 
 /// What a commit does to the state.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum StateChange {
     /// Leaves the state as it is, or absent.
+    #[default]
     Keep,
     /// Replaces the state.
     Set {
