@@ -115,7 +115,7 @@ impl Stored {
     async fn read(store: &dyn Store, link: &StoreLink, actor: ActorKey) -> Result<Self> {
         let record = store.load(actor.clone()).await?;
         let now = link.now().await?.shown;
-        let (reminders, queues) = tokio::try_join!(reminders(store, &actor, now), queues(link, &actor, now))?;
+        let (reminders, queues) = tokio::try_join!(reminders(link, &actor, now), queues(link, &actor, now))?;
         Ok(Self {
             state: record.and_then(|record| text_of(&record.encoding, &record.data)),
             reminders,
@@ -138,12 +138,9 @@ fn unless_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
-async fn reminders(store: &dyn Store, actor: &ActorKey, now: SystemTime) -> Result<Vec<ReminderRow>> {
-    let Some(store) = store.reminders() else { return Ok(Vec::new()) };
+async fn reminders(link: &StoreLink, actor: &ActorKey, now: SystemTime) -> Result<Vec<ReminderRow>> {
     // An actor's reminders are listed together, and none has an empty name.
-    let after = Some((actor.clone(), Text::default()));
-    let page = store.list_reminders(Some(actor.actor_type.clone()), after, MAX_ROWS).await?;
-    let rows = page.into_iter().filter(|(owner, _)| owner == actor).map(|(_, reminder)| {
+    let rows = link.reminders_after(actor, Text::default(), MAX_ROWS).await?.into_iter().map(|reminder| {
         let cron = Cron::describe(&reminder.method);
         ReminderRow {
             name: reminder.name.to_string(),
