@@ -414,9 +414,7 @@ impl Rights {
 
     /// Stops waiting for the actors of holders that are gone.
     fn give_up_on(&mut self, is_gone: impl Fn(&Holder) -> bool) {
-        let lost = self.elsewhere.iter().filter(|(_, holder)| is_gone(holder));
-        let lost: Vec<_> = lost.map(|(ring_key, holder)| (ring_key.clone(), holder.clone())).collect();
-        self.elsewhere.retain(|_, holder| !is_gone(holder));
+        let lost = Vec::from_iter(self.elsewhere.extract_if(.., |_, holder| is_gone(holder)));
         self.contest(&lost);
     }
 
