@@ -368,9 +368,8 @@ impl<'a> Jobs<'a> {
             // Once the page is full, only what is newer than its last job counts.
             let oldest = found.get(most - 1).map_or("", |(_, age)| age);
             let arguments = [text(&class), text(&before), text(oldest), text(most)];
-            for (partition, list) in
-                partitions.iter().zip(self.on_each(partitions, Part::NewestJobs, &arguments).await?)
-            {
+            let scripts = partitions.iter().map(|it| self.script(Part::NewestJobs, *it, &arguments));
+            for (partition, list) in partitions.iter().zip(self.connection.read(scripts.collect()).await?) {
                 let ages = self.connection.answers().strings(&list)?.into_iter();
                 found.extend(ages.map(|age| (*partition, String::from_utf8_lossy(age).into_owned())));
             }
@@ -400,10 +399,6 @@ impl<'a> Jobs<'a> {
         } else {
             Ok(())
         }
-    }
-
-    async fn on_each(&self, partitions: &[u16], part: Part, arguments: &[Bytes]) -> Result<Vec<RedisValue>> {
-        self.connection.read(partitions.iter().map(|it| self.script(part, *it, arguments)).collect()).await
     }
 
     fn script(&self, part: Part, partition: u16, arguments: &[Bytes]) -> RedisCommand {
