@@ -241,12 +241,7 @@ impl<'a> Jobs<'a> {
     ) -> Result<Vec<(ExpiringJob, Place)>> {
         let [start, end] = expiring_by(until);
         let read = |partition: &u16| {
-            let range = RedisCommand::new("ZRANGEBYLEX").arg(format::partition_key(
-                self.cluster,
-                *partition,
-                JOB_INDEX,
-            ));
-            range.arg(&start).arg(&end).arg("LIMIT").arg("0").arg(listing::limit(each).to_string())
+            listing::between(&format::partition_key(self.cluster, *partition, JOB_INDEX), &start, &end, each)
         };
         let mut found = Vec::new();
         for some in partitions.chunks(MAX_READS) {

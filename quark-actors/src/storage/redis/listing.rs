@@ -42,8 +42,7 @@ pub(super) async fn find(
             let after = after.as_ref().filter(|_| *partition == first);
             let start = after.map_or(start.clone(), |after| format!("({after}"));
             let key = format::partition_key(cluster, *partition, index);
-            let command = RedisCommand::new("ZRANGEBYLEX").arg(key).arg(start).arg(&end);
-            command.arg("LIMIT").arg("0").arg(limit(most - found.len()).to_string())
+            between(&key, &start, &end, most - found.len())
         };
         let lists = connection.read(partitions.iter().map(search).collect()).await?;
         for (partition, list) in partitions.iter().zip(&lists) {
@@ -63,9 +62,13 @@ pub(super) async fn find(
 /// Returns the command that reads the first entry of an index which begins with this letter and a colon. It costs much less than
 /// a script.
 pub(super) fn first_of(index: &str, letter: char) -> RedisCommand {
-    let command =
-        RedisCommand::new("ZRANGEBYLEX").arg(index).arg(format!("({letter}:")).arg(format!("({letter};"));
-    command.arg("LIMIT").arg("0").arg("1")
+    between(index, &format!("({letter}:"), &format!("({letter};"), 1)
+}
+
+/// Returns the command that reads the first entries of an index within these bounds.
+pub(super) fn between(index: &str, start: &str, end: &str, most: usize) -> RedisCommand {
+    let command = RedisCommand::new("ZRANGEBYLEX").arg(index).arg(start).arg(end);
+    command.arg("LIMIT").arg("0").arg(limit(most).to_string())
 }
 
 /// Returns the command that reads an index backwards, from before `end` down to `start`.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use quark_core::{RedisCommand, RedisValue, Result};
 
 use super::connection::LazyConnection;
+use super::listing::between;
 use super::versions::{Version, Versions};
 use super::{MAX_READS, format};
 
@@ -97,10 +98,8 @@ impl ReadCache {
         partitions: &[u16],
         [start, end]: &[String; 2],
     ) -> Result<Vec<u16>> {
-        let first = |partition| {
-            let key = format::partition_key(&self.cluster, partition, index);
-            RedisCommand::new("ZRANGEBYLEX").arg(key).arg(start).arg("+").arg("LIMIT").arg("0").arg("1")
-        };
+        let first =
+            |partition| between(&format::partition_key(&self.cluster, partition, index), start, "+", 1);
         let is_within = |list: &RedisValue| {
             let entries = self.connection.answers().strings(list)?;
             Ok(entries.first().is_some_and(|entry| entry[..] < end.as_bytes()[1..]))
