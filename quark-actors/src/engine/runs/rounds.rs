@@ -80,6 +80,7 @@ enum Stage {
     Later(Instant, i16),
 }
 
+#[derive(Default)]
 pub(crate) struct Rounds {
     /// The number of further rounds that may run.
     free: usize,
@@ -94,14 +95,7 @@ pub(crate) struct Rounds {
 
 impl Rounds {
     pub(crate) fn new(at_once: usize) -> Self {
-        Self {
-            free: at_once,
-            actors: HashMap::new(),
-            ready: BTreeMap::new(),
-            last_number: 0,
-            later: BTreeSet::new(),
-            full_since: None,
-        }
+        Self { free: at_once, ..Self::default() }
     }
 
     pub(crate) fn wake(&mut self, id: Text, source: Source, priority: i16, now: Instant) {
