@@ -109,8 +109,7 @@ impl IntoFuture for Starting {
 
     fn into_future(self) -> Self::IntoFuture {
         let Self { jobs, letter, key, timeout, is_in_turn, scope, starter } = self;
-        let recall =
-            scope.filter(|_| !is_in_turn).map(|scope| scope.recall(&letter.asked(true))).unwrap_or_default();
+        let recall = scope.filter(|_| !is_in_turn).map_or_default(|scope| scope.recall(&letter.asked(true)));
         Box::pin(async move {
             if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: start would start the job even if the turn is not stored";

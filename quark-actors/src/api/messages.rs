@@ -85,8 +85,7 @@ impl IntoFuture for Enqueuing {
 
     fn into_future(self) -> Self::IntoFuture {
         let Self { client, letter, key, timeout, is_in_turn, scope } = self;
-        let recall =
-            scope.filter(|_| !is_in_turn).map(|scope| scope.recall(&letter.asked(false))).unwrap_or_default();
+        let recall = scope.filter(|_| !is_in_turn).map_or_default(|scope| scope.recall(&letter.asked(false)));
         Box::pin(async move {
             if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: this one would send the message even if the turn is not stored";

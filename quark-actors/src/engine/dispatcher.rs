@@ -448,10 +448,7 @@ impl Dispatcher {
         let id = &request.envelope().actor_id;
         let holds =
             if is_job { self.executor.running().is_engaged(id) } else { self.messages.is_engaged(id) };
-        self.context
-            .caller()
-            .map(|caller| Answer::of(caller, holds).encode_to_vec().into())
-            .unwrap_or_default()
+        self.context.caller().map_or_default(|caller| Answer::of(caller, holds).encode_to_vec().into())
     }
 
     pub(crate) fn is_idle(&self) -> bool {

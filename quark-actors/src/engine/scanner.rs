@@ -316,11 +316,7 @@ impl Handler for ScannerHandler {
         if self.is_for_messages {
             return self.shared.queues.job_census().troubles();
         }
-        self.shared
-            .silo
-            .get()
-            .map(|(caller, _)| self.shared.unserved.troubles(&caller.view()))
-            .unwrap_or_default()
+        self.shared.silo.get().map_or_default(|(caller, _)| self.shared.unserved.troubles(&caller.view()))
     }
 
     fn collect_metrics(&self, metrics: &mut MetricSet) {

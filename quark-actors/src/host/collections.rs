@@ -61,8 +61,7 @@ impl Collections {
     /// Returns the position of a log's first entry, and that of the next.
     pub fn positions(&self, log: &str) -> Result<Range<u64>> {
         self.target.context().item_store()?;
-        let of =
-            |index: &Index| Ok(index.find(log, Kind::Log)?.map(Collection::positions).unwrap_or_default());
+        let of = |index: &Index| Ok(index.find(log, Kind::Log)?.map_or_default(Collection::positions));
         match &self.sight {
             Sight::Turn(edits) => of(lock(edits).index()),
             Sight::Stored(index) => of(&index()),

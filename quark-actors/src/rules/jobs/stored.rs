@@ -75,8 +75,7 @@ impl StoredJob {
 
     pub(crate) fn of(WholeJob { row, arguments, body, result }: WholeJob) -> Self {
         let (method, encoding) = (row.start.method.to_string(), row.start.encoding.to_string());
-        let mut body =
-            Body::decode(body).map(|rest| Body { method, encoding, arguments, ..rest }).unwrap_or_default();
+        let mut body = Body::decode(body).map_or_default(|rest| Body { method, encoding, arguments, ..rest });
         let progress = JobProgress::of(&row.state);
         if progress.replaced.is_some() && *body.context() != progress.context {
             body.terms.get_or_insert_default().context.clone_from(&progress.context);

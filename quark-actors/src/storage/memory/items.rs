@@ -15,10 +15,8 @@ pub(super) struct Items {
 impl Items {
     /// Returns the items after a write.
     pub(super) fn written(old: Option<Self>, write: ItemWrite) -> Self {
-        let mut values = old
-            .filter(|old| old.generation.id == write.generation.id)
-            .map(|old| old.values)
-            .unwrap_or_default();
+        let mut values =
+            old.filter(|old| old.generation.id == write.generation.id).map_or_default(|old| old.values);
         for (key, value) in write.items {
             match value {
                 Some(value) => values.insert(key, value),
