@@ -83,6 +83,36 @@ async fn a_file_or_companion_that_is_moved_loses_no_write_and_can_come_back() {
     }
 }
 
+/// Returns a store without a write-ahead log, as `VACUUM INTO` writes a backup.
+async fn restored_backup() -> Folder {
+    let (original, restored) = (Folder::new(), Folder::new());
+    assert!(store(&sqlite_url(&original)).save(ann(), None, record("")).await.unwrap());
+    let file = |folder: &Folder| folder.path().join("states.db");
+    let backup = format!("VACUUM INTO '{}'", file(&restored).display());
+    Connection::open(file(&original)).unwrap().execute_batch(&backup).unwrap();
+    restored
+}
+
+#[tokio::test]
+async fn a_reader_does_not_miss_the_companions_of_other_connections() {
+    let folder = restored_backup().await;
+    let (reader, of_another) = (store(&sqlite_url(&folder)), folder.path().join("states.db-shm"));
+    File::create(&of_another).unwrap();
+    assert!(reader.load(ann()).await.unwrap().is_some());
+    std::fs::remove_file(of_another).unwrap();
+    assert!(reader.load(ann()).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn the_writer_that_begins_the_log_of_a_backup_notices_its_loss() {
+    let folder = restored_backup().await;
+    let (writer, bob) = (store(&sqlite_url(&folder)), ActorKey::new("Cart", "bob"));
+    assert!(writer.save(bob.clone(), None, record("")).await.unwrap());
+    std::fs::remove_file(folder.path().join("states.db-wal")).unwrap();
+    let error = writer.save(bob, None, record("")).await.unwrap_err();
+    assert!(unavailable(&error).contains("states.db-wal was moved or deleted"), "{error}");
+}
+
 #[tokio::test]
 async fn a_file_that_is_replaced_by_another_store_is_refused() {
     let folder = Folder::new();

@@ -329,8 +329,10 @@ impl DatabaseFile {
         if access == Access::Write {
             use_log(&connection)?;
         }
-        let parts =
-            Arc::new(Parts::of(&self.path).ok_or_else(|| "was deleted while it was opened".to_owned())?);
+        // A connection opens the log only when it reads, and then keeps other connections from deleting it.
+        let mode = "SELECT journal_mode = 'wal' FROM quark_store, pragma_journal_mode";
+        let parts = Parts::of(&self.path, connection.query_row(mode, (), |row| row.get(0))?);
+        let parts = Arc::new(parts.ok_or_else(|| "was deleted while it was opened".to_owned())?);
         *self.in_use.lock().expect("no panic while locked") = Arc::downgrade(&parts);
         Ok(Some(OpenFile { connection, parts, is_converted: false }))
     }

@@ -12,13 +12,13 @@ pub(super) struct Parts {
 
 struct Part {
     path: PathBuf,
-    /// Device and inode number; `None` for the companions of a file that is not in WAL mode.
+    /// Device and inode number; `None` for companions that the connection has not opened.
     opened: Option<(u64, u64)>,
 }
 
 impl Part {
-    fn new(path: PathBuf) -> Self {
-        Self { opened: identity(&path), path }
+    fn new(path: PathBuf, is_open: bool) -> Self {
+        Self { opened: identity(&path).filter(|_| is_open), path }
     }
 
     fn is_gone(&self) -> bool {
@@ -31,16 +31,16 @@ impl Part {
 }
 
 impl Parts {
-    /// Returns `None` if there is no such file.
-    pub(super) fn of(path: &Path) -> Option<Self> {
+    /// Returns `None` if there is no such file. Without `has_log`, any companions belong to other connections.
+    pub(super) fn of(path: &Path, has_log: bool) -> Option<Self> {
         // SQLite puts the companions beside the target of a symbolic link.
         let target = path.canonicalize().ok()?;
         let beside = |suffix: &str| {
             let mut name = target.clone().into_os_string();
             name.push(suffix);
-            Part::new(name.into())
+            Part::new(name.into(), has_log)
         };
-        Some(Self { file: Part::new(path.to_owned()), wal: beside("-wal"), shm: beside("-shm") })
+        Some(Self { file: Part::new(path.to_owned(), true), wal: beside("-wal"), shm: beside("-shm") })
     }
 
     /// Returns the first path that no longer leads to the file that was opened.
