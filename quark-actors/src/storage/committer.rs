@@ -12,6 +12,7 @@ use quark_core::metrics::Durations;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::adapter::Adapter;
@@ -327,7 +328,7 @@ impl Shared {
 
     async fn send_waiting(self: Arc<Self>, lane: u64, at_once: usize) {
         let set_overdue = |is_overdue| self.lanes().entry(lane).or_default().set_overdue(is_overdue, at_once);
-        while let Some((batch, answers)) = self.next_batch(lane) {
+        while let Some((batch, answers)) = self.next_batch(lane).await {
             let mut sent = std::pin::pin!(self.send_batch(batch));
             let results = match timeout(OVERDUE, &mut sent).await {
                 Ok(results) => results,
@@ -347,7 +348,9 @@ impl Shared {
     }
 
     /// Takes the commits that wait in a lane. If there are none, the sender must end.
-    fn next_batch(&self, number: u64) -> Option<(Vec<Commit>, Vec<Answer>)> {
+    async fn next_batch(&self, number: u64) -> Option<(Vec<Commit>, Vec<Answer>)> {
+        // Tasks that are ready to run may add commits, as the worker does when a job has freed its slot.
+        yield_now().await;
         let mut lanes = self.lanes();
         let lane = lanes.get_mut(&number)?;
         let batch = lane.take(Commit::bytes);

@@ -88,6 +88,16 @@ async fn commits_that_wait_share_batches_of_bounded_size() {
     assert_eq!(*store.sizes.lock().unwrap(), [1, MAX_BATCH, 300 - MAX_BATCH]);
 }
 
+/// So goes the end of a task: it wakes the worker, which claims the next.
+#[tokio::test(start_paused = true)]
+async fn a_commit_shares_its_batch_with_that_of_a_task_which_it_wakes() {
+    let (committer, store) = slow(&[]);
+    let (end, claim) = (committer.commit(keep("a", None)), committer.commit(keep("b", None)));
+    let (end, claim) = tokio::join!(biased; end, async { tokio::spawn(claim).await.unwrap() });
+    assert_eq!([end.unwrap(), claim.unwrap()], [Outcome::Stored, Outcome::Stored]);
+    assert_eq!(*store.sizes.lock().unwrap(), [2]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lane_that_hangs_holds_up_no_other_and_ends_at_the_deadline() {
     let ((committer, _), began) = (slow(&[Fault::Hangs]), Instant::now());
