@@ -39,7 +39,6 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(values::attempt_policy::check_attempt_policy, module)?)?;
     module.add_function(wrap_pyfunction!(actors::jobs::open_files, module)?)?;
     module.add_function(wrap_pyfunction!(values::start_options::check_terms, module)?)?;
-    module.add_function(wrap_pyfunction!(values::start_options::options_json, module)?)?;
     module.add_class::<bridge::request::Request>()?;
     module.add_class::<commands::state_command::Store>()?;
     module.add_class::<commands::state_import::RecordImport>()?;

@@ -91,10 +91,3 @@ pub(crate) fn check_terms(
     letter.check_terms().or_raise(py)?;
     if is_start { letter.check_moment().or_raise(py) } else { Ok(()) }
 }
-
-/// Returns the options of terms as the functions of PostgreSQL take them.
-#[pyfunction]
-#[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
-pub(crate) fn options_json(terms: Terms<'_>) -> PyResult<String> {
-    Ok(terms.options()?.json())
-}
