@@ -2,6 +2,7 @@
 
 import collections
 import dataclasses
+import inspect
 import uuid
 
 import pytest
@@ -138,7 +139,21 @@ async def before_a_coroutine_reads(self):
     await quark.step("read", read)
 
 
+async def before_the_last_turn(self):
+    self.state.approver = "ann"
+    async with self.turn(last=True):
+        self.state.notes.append("last")
+
+
+def before_a_blocking_last_turn(self):
+    self.state.approver = "ann"
+    with self.turn(last=True):
+        self.state.notes.append("last")
+
+
 SCRIPTS = [
+    before_the_last_turn,
+    before_a_blocking_last_turn,
     at_the_end,
     on_a_thread,
     before_a_wait,
@@ -156,9 +171,23 @@ async def test_a_job_is_held_and_can_be_cancelled(script):
     Flow.script = script
     async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", actors=[Flow]) as silo:
         flow = silo.actor(Flow, "a")
-        job = await quark.start(flow.run_on_thread if script in (on_a_thread, before_a_blocking_wait) else flow.run)
+        job = await quark.start(flow.run if inspect.iscoroutinefunction(script) else flow.run_on_thread)
         await eventually(is_held)
         assert PROBLEM in (await job.info()).error
+        assert "last" not in await flow.notes()
         await job.cancel()
         with pytest.raises(quark.JobCancelled):
             await job.result(LIMIT)
+
+
+async def test_the_last_turn_of_a_job_can_store_the_changed_copy(quark_cluster):
+    async def script(self):
+        (notes := self.state.notes).append("tea")
+        async with self.turn(last=True):
+            self.state.notes = notes
+
+    Flow.script = script
+    async with quark_cluster.silo("a", actors=[Flow]) as silo:
+        flow = silo.actor(Flow, "a")
+        await (await quark.start(flow.run)).result(LIMIT)
+        assert await flow.notes() == ["tea"]

@@ -75,6 +75,10 @@ def _is_changed(values: "Values", copy: Any, encoded: Optional[bytes]) -> bool:
     return True
 
 
+def _is_lost(values: "Values", copy: Any, encoded: Optional[bytes]) -> bool:
+    return _is_changed(values, copy, encoded) and has_own_change(copy, values.read(encoded)[0])
+
+
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
@@ -119,7 +123,8 @@ class View:
         self.state_reads += 1
         stored = self.job.state
         if stored != self._seen:
-            self._check_state()
+            if self._has_changed_copy():
+                self.check_unchanged()
             if self._first is None and self._encoded is not None:
                 self._first = self._copy, self._encoded
             self._copy, self._encoded, _ = self.actor._quark_runner.state.load(stored, self.actor.upgrade)
@@ -151,19 +156,20 @@ class View:
 
     def check_unchanged(self) -> None:
         """Refuses changes of the copies, which are about to be dropped."""
-        self._check_state()
-        if self._first is not None:
-            self._check("self.state", self.actor._quark_runner.state, *self._first)
-        for watched in list(self._values.values()) if self._values else ():
-            self._check(*watched)
-
-    def _check_state(self) -> None:
-        if self._encoded is not None:
-            self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
-
-    def _check(self, what: str, values: "Values", copy: Any, encoded: Optional[bytes]) -> None:
-        if _is_changed(values, copy, encoded) and has_own_change(copy, values.read(encoded)[0]):
+        if (what := self.lost_change()) is not None:
             self.actor._quark_runner.refuse_lost_change(self.job, what)
+
+    def lost_change(self) -> Optional[str]:
+        """Names a copy that has a change which no turn has stored."""
+        if self._has_changed_copy() or self._first is not None and _is_lost(self.actor._quark_runner.state, *self._first):
+            return "self.state"
+        for what, values, copy, encoded in list(self._values.values()) if self._values else ():
+            if _is_lost(values, copy, encoded):
+                return what
+        return None
+
+    def _has_changed_copy(self) -> bool:
+        return self._encoded is not None and _is_lost(self.actor._quark_runner.state, self._copy, self._encoded)
 
     def outside_turn(self, then: Callable[[], object]) -> None:
         """Calls a function once the method neither has a turn nor waits for one."""
@@ -352,6 +358,11 @@ class Turn:
         if error is not None:
             self._undo(job, actor, error)
             return None
+        if self._is_last:  # Once it is stored, nothing can hold the job.
+            self._view.forget_copy_if_stored()
+            if (what := self._view.lost_change()) is not None:
+                self._undo(job, actor, RuntimeError(f"{what} was changed outside of a turn"))
+                actor._quark_runner.refuse_lost_change(self._view.job, what)
         try:
             state, end = actor._quark_runner.leave_turn(actor)
         except Exception as problem:  # The state cannot be encoded.
