@@ -90,3 +90,16 @@ def test_a_result_skips_no_pause_beyond_its_timeout_and_says_how_to(quark_cluste
         assert job.info().attempts == 1
         with pytest.raises(quark.JobFailed):
             job.result()
+
+
+async def test_settle_names_a_task_that_no_worker_has(quark_cluster):
+    @quark.task
+    def served() -> None: ...
+
+    @quark.task(name="forgotten")
+    def forgotten() -> None: ...
+
+    async with quark_cluster.silo("a", tasks=[served]):
+        await forgotten.astart()
+        with pytest.raises(quark.NoSiloError, match="the task forgotten waits, because no worker has it"):
+            await quark_cluster.settle()
