@@ -107,6 +107,13 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
         assert "has ended as done" in wrong("jobs", "signal", job, "more", code=2)
 
 
+def test_a_list_shows_arguments_as_a_call_has_them():
+    with worker():
+        python("late = approve.using(delay=3600); late.start(5, extra=1); late.start(amount=6); late.start(7, 2)")
+        calls = re.findall(r"\(.*\)", printed("jobs", "list"))
+    assert sorted(calls) == ["(5, extra=1)", "(7, 2)", "(amount=6)"]
+
+
 def test_a_worker_takes_a_queue_that_only_starts_name_and_an_export_keeps_that(folder):
     first = {"QUARK_STORAGE": f"sqlite:{folder}/first.db"}
     job = python("print(pid.using(queue='big', fairness_key='ann').start().id)", **first).stdout.strip()

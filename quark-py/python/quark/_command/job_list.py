@@ -64,7 +64,7 @@ def _lines(row: JobRow) -> list[str]:
         time_text(job.ended or job.sent),
         row.duration is not None and time_taken(row.duration),
         (job.attempt or 0) > 1 and f"attempt {job.attempt}",
-        f"{job.method}({_cut(row.arguments, _LONGEST_VALUE).removeprefix('[').removesuffix(']')})",
+        f"{job.method}({_cut(row.call, _LONGEST_VALUE)})",
     ]
     details = ["  ".join(fact for fact in facts if fact), *_remarks(row)]
     return [output.printable(f"{job.id}  {job.status}"), *(_indented(output.printable(line)) for line in details)]

@@ -5,9 +5,12 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime, timezone
 from typing import Any, NamedTuple, Optional
 
+import msgspec
+
 from .. import _quark
+from .._values.codecs import CODECS
 from .._workflows.jobs import JobInfo
-from . import cluster_text
+from . import cluster_text, output
 from .masks import Masks, type_of
 
 #: The number of jobs whose arguments are in memory together.
@@ -20,11 +23,14 @@ class JobRow(NamedTuple):
     arguments: str
     #: The same for its progress.
     progress: str
+    #: Its arguments as a call has them: ``5, extra=1``.
+    call: str
 
     @classmethod
     def of(cls, job: JobInfo, masks: Masks, encoding: str, arguments: bytes) -> "JobRow":
-        shown = masks.arguments(encoding, arguments, job.method)
-        return cls(job, "" if shown == "[]" else shown, masks.text("json", (job._progress or "").encode()))
+        visible = masks.visible(encoding, arguments, "", job.method)
+        shown, progress = output.value_text(*visible), masks.text("json", (job._progress or "").encode())
+        return cls(job, "" if shown == "[]" else shown, progress, _as_call(output.value_text(*visible, None)))
 
     @property
     def duration(self) -> Optional[float]:
@@ -41,6 +47,17 @@ class JobRow(NamedTuple):
 
     def fields_for_page(self) -> dict[str, Any]:
         return {**self.fields(), "shown_error": error_text(self.job.error)}
+
+
+def _as_call(arguments: str) -> str:
+    """Values stay encoded, because parsing could round their numbers."""
+    codec, data = CODECS["json"], arguments.encode()
+    try:
+        named = codec.raw_dict(data) if data.startswith(b"{") else {"": data}
+        values = [bytes(one).decode() for one in codec.raw_list(bytes(named.pop("", b"[]")))]
+    except (ValueError, RecursionError, msgspec.DecodeError):
+        return arguments
+    return ", ".join([*values, *(f"{name}={bytes(one).decode()}" for name, one in named.items())])
 
 
 def rows_of(store: _quark.Admin, jobs: Iterable[JobInfo]) -> Iterator[JobRow]:
