@@ -1,7 +1,10 @@
 """A completed tool is not replayed, so a job that would resume without its changes to `deps` is held."""
 
 import dataclasses
+import datetime
+import functools
 import sys
+import threading
 
 import pytest
 
@@ -22,8 +25,34 @@ class Client:
     calls = 0
 
 
+class Connection:
+    def __init__(self):
+        self.lock, self.queries = threading.Lock(), []
+
+
+class Cart:
+    def __init__(self):
+        self.items = []
+
+    @functools.cached_property
+    def rates(self):
+        return {}
+
+
+@dataclasses.dataclass(slots=True)
+class Order:
+    status: str = "open"
+    due: datetime.date = datetime.date(2030, 1, 1)
+
+
 @dataclasses.dataclass
 class Deps:
+    orders: list = dataclasses.field(default_factory=lambda: [Order()])
+    stock: dict = dataclasses.field(default_factory=lambda: {7: {"a b": {"c": {"d": []}}}})
+    tags: set = dataclasses.field(default_factory=lambda: {"new"})
+    cart: Cart = dataclasses.field(default_factory=Cart)
+    connection: Connection = dataclasses.field(default_factory=Connection)
+    price_cache: dict = dataclasses.field(default_factory=dict)
     found: list = dataclasses.field(default_factory=list)
     total: int = 0
     client: object = None
@@ -50,6 +79,11 @@ LOSSES = {
     "deps.found": (lambda deps: deps.found.append("tea"), Deps),
     "deps.total": (lambda deps: setattr(deps, "total", 5), Deps),
     "deps.seen": (lambda deps: deps["seen"].add("tea"), lambda: {"seen": set()}),
+    "deps.orders[0].status": (lambda deps: setattr(deps.orders[0], "status", "paid"), Deps),
+    "deps.orders[0].due": (lambda deps: setattr(deps.orders[0], "due", datetime.date.max), Deps),
+    "deps.stock[7]['a b'].c.d": (lambda deps: deps.stock[7]["a b"]["c"]["d"].append(1), Deps),
+    "deps.tags": (lambda deps: deps.tags.symmetric_difference_update({"new", "old"}), Deps),
+    "deps.cart.items": (lambda deps: deps.cart.items.append("tea"), Deps),
     "deps": (lambda deps: deps.append("tea"), list),
 }
 
@@ -69,12 +103,26 @@ def connect(deps):
     deps._cache["tea"] = 5
 
 
+def with_cycle_and_catalogue():
+    deps = Deps(stock=dict.fromkeys(range(100_000), 0))
+    deps.found.append(deps)
+    return deps
+
+
 SHARED = Deps()
-HARMLESS = {"client and cache": (connect, Deps), "kept": (lambda deps: deps.found.append("tea"), lambda: SHARED)}
+HARMLESS = {
+    "client and cache": (connect, Deps),
+    "kept": (lambda deps: deps.found.append("tea"), lambda: SHARED),
+    "public cache": (lambda deps: deps.price_cache.update(tea=5), Deps),
+    "cache in a dict": (lambda deps: deps["cache"].update(tea=5), lambda: {"cache": {}}),
+    "cached property": (lambda deps: deps.cart.rates.update(tea=5), Deps),
+    "connection": (lambda deps: deps.connection.queries.append("SELECT 1"), Deps),
+    "cycle and catalogue": (connect, with_cycle_and_catalogue),
+}
 
 
 @pytest.mark.parametrize("case", HARMLESS)
-async def test_clients_private_fields_and_changes_that_are_still_there_hold_nothing(shop, case):
+async def test_clients_caches_and_changes_that_are_still_there_hold_nothing(shop, case):
     for _ in range(2):
         await shop.deploy(program(*HARMLESS[case]))
     assert await shop.finish() == "done"

@@ -6,21 +6,18 @@ Prompts and the validation of tool calls are no steps. So each response is store
 import copy
 import dataclasses
 import hashlib
-import itertools
 import weakref
-from decimal import Decimal
 from typing import Any, Dict, List, Optional, Tuple
 
-from pydantic import BaseModel
 from pydantic_ai import ModelRetry, RunContext, ToolCallPart, ToolsetTool, UserError
 
-from .._actors.base import Actor
 from .._actors.retries import Retry
 from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
 from .._workflows.steps import hold, step
 from .._values.messages import shortened
 from ._chunks import chat_turn
+from ._deps import marks_of
 from ._names import current_names
 from ._rounds import current_rounds
 
@@ -97,8 +94,8 @@ class Changes:
 
     async def check_deps(self, name: str, lost: Dict[str, str], deps: object) -> None:
         """Takes the marks that a completed tool has changed, as they were before it."""
-        for place, _ in lost.items() & marks_of(deps).items():
-            remedy = "read the tool's result from the run's messages instead, or begin the name of a cache with an underscore"
+        for place, _ in sorted(lost.items() & marks_of(deps).items()):
+            remedy = "read the tool's result from the run's messages instead, or, if it is a cache, give it a name such as price_cache"
             await self.hold(f"{name!r} has changed {place}, which is lost, because a completed tool is not replayed; {remedy}")
 
     def keep_rejected(self, call: ToolCallPart, context: RunContext[Any]) -> None:
@@ -125,19 +122,6 @@ _of_levels: "weakref.WeakKeyDictionary[Level, Dict[str, Changes]]" = weakref.Wea
 
 def changes_of(agent: str) -> Changes:
     return _of_levels.setdefault(current_level("QuarkDurability"), {}).setdefault(agent, Changes(agent))
-
-
-def marks_of(value: Any, place: str = "deps", depth: int = 3) -> Dict[str, str]:
-    """Returns a digest of each public scalar within `deps`, and the size of each collection. Clients and actors have none."""
-    if value is None or isinstance(value, (str, int, float, Decimal)):
-        return {place: hashlib.sha256(repr(value).encode()).hexdigest()[:8]}
-    is_data = dataclasses.is_dataclass(value) or isinstance(value, BaseModel) or place == "deps" and not isinstance(value, Actor)
-    marks = {place: str(len(value))} if isinstance(value, (list, dict, set)) else {place: "data"} if is_data else {}
-    members = value if isinstance(value, dict) else getattr(value, "__dict__", {}) if is_data else {}
-    for name, member in list(itertools.islice(members.items(), 100 if depth else 0)):
-        if isinstance(name, str) and name.isidentifier() and not name.startswith("_"):
-            marks.update(marks_of(member, f"{place}.{name}", depth - 1))
-    return marks
 
 
 def _key(call: ToolCallPart, context: RunContext[Any]) -> Tuple[Optional[str], int, str, object]:

@@ -24,8 +24,9 @@ from .._workflows.steps import step
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._values.messages import shortened
-from ._changes import KINDS, NOTE, ORIGIN, changes_of, marks_of, note_on
+from ._changes import KINDS, NOTE, ORIGIN, changes_of, note_on
 from ._chunks import ModelCall, Stopped, is_stopped, model_call
+from ._deps import changes_between, marks_of
 from ._exchanges import INTERRUPTED
 from ._failures import Failures, for_agent, hide_body
 from ._gates import current_gate
@@ -209,8 +210,7 @@ class _AsStep(_Bound):
                 failures.heed_provider(error)
                 hide_body(error)
                 raise
-            after = marks_of(context_of(params).deps) if before else {}
-            if changed := {place: mark for place, mark in before.items() if after.get(place, mark) != mark}:
+            if before and (changed := changes_between(before, marks_of(context_of(params).deps))):
                 stored = {**stored, _DEPS: changed}
             if self._is_tool and _asks_for_approval(stored) and (begun := current_level("QuarkDurability").begun.union(earlier)):
                 return {**stored, NOTE: {_BEGUN: sorted(begun)}}
