@@ -1,4 +1,4 @@
-"""Tells the *clean-up* of a cancelled job from its regular code: it handles the cancellation, or stands in ``finally``.
+"""Tells the *clean-up* of a job or a branch from its regular code: it handles a cancellation, or stands in ``finally``.
 
 An exception alone would not tell. A replay, or a thread that nothing interrupts, comes to ``finally`` without one.
 """
@@ -6,10 +6,11 @@ An exception alone would not tell. A replay, or a thread that nothing interrupts
 import ast
 import functools
 import linecache
+import re
 import sys
 from collections.abc import Iterable, Iterator
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Optional
+from typing import TYPE_CHECKING, Any, NamedTuple, Optional, cast
 
 from .._runtime.errors import CallCancelledError
 from .._runtime.process import has_running_loop
@@ -20,6 +21,16 @@ if TYPE_CHECKING:
 #: The modules that call the code of a job or of a step.
 _CALLERS = ("quark._host.", "quark._workflows.step_work.", "asyncio.events.")
 _PLUMBING = ("quark.", "asyncio.", "contextlib.", "threading.", "concurrent.", "anyio.")
+_ASKS_QUARK = re.compile(r"(quark\.)?step|quark\.(start|enqueue)|.*\.astart")
+
+
+class _Block(NamedTuple):
+    """A ``finally``, or an ``except`` that names the cancellation, by its lines."""
+
+    of_try: int
+    first: int
+    last: int
+    asks_quark: bool
 
 
 def handles_cancellation() -> bool:
@@ -52,6 +63,20 @@ def is_cleaning_up(task: "asyncio.Task[Any]") -> bool:
     return any(_has_clean_up(frames_of(one)) for one in tasks_around(task))
 
 
+def line_of_clean_up_ahead(task: "Optional[asyncio.Task[Any]]", last_task: Optional[int]) -> Optional[str]:
+    """Returns where a step or a start is written in the clean-up of a ``try`` that the running code is within."""
+    frames = list(_own_frames())
+    if task is not None:
+        from .._fence.waiting_tasks import frames_of, tasks_around
+
+        frames += (frame for one in tasks_around(task, last_task) for frame in frames_of(one))
+    for frame in frames:
+        for block in _blocks_of(frame):
+            if block.asks_quark and block.of_try <= frame.f_lineno < block.first:
+                return f"{frame.f_code.co_filename}:{block.first}"
+    return None
+
+
 def _own_frames() -> Iterator[FrameType]:
     frame: Optional[FrameType] = sys._getframe()
     while frame is not None and not _module_of(frame).startswith(_CALLERS):
@@ -64,25 +89,41 @@ def _module_of(frame: FrameType) -> str:
 
 
 def _has_clean_up(frames: Iterable[FrameType]) -> bool:
-    for frame in frames:
-        if not _module_of(frame).startswith(_PLUMBING):
-            code, line = frame.f_code, frame.f_lineno
-            linecache.lazycache(code.co_filename, frame.f_globals)
-            # A function that is only defined in such a block does not count.
-            blocks = (block for block in _blocks_in(code.co_filename) if block[0] > code.co_firstlineno)
-            if code.co_name in ("__exit__", "__aexit__") or any(first <= line <= last for first, last in blocks):
-                return True
-    return False
+    return any(
+        frame.f_code.co_name in ("__exit__", "__aexit__")
+        or any(block.first <= frame.f_lineno <= block.last for block in _blocks_of(frame))
+        for frame in frames
+        if not _module_of(frame).startswith(_PLUMBING)
+    )
+
+
+def _blocks_of(frame: FrameType) -> list[_Block]:
+    """Leaves out those in which its function is only defined."""
+    if _module_of(frame).startswith(_PLUMBING):
+        return []
+    linecache.lazycache(frame.f_code.co_filename, frame.f_globals)
+    return [block for block in _blocks_in(frame.f_code.co_filename) if block.of_try > frame.f_code.co_firstlineno]
 
 
 @functools.lru_cache(maxsize=256)
-def _blocks_in(file: str) -> list[tuple[int, int]]:
-    """Returns the first and the last line of each ``finally``, and of each ``except`` that names the cancellation."""
+def _blocks_in(file: str) -> list[_Block]:
     try:
         nodes = list(ast.walk(ast.parse("".join(linecache.getlines(file)))))
     except (SyntaxError, ValueError):
         return []
-    bodies = [getattr(node, "finalbody", []) for node in nodes]
-    handlers = (node for node in nodes if isinstance(node, ast.ExceptHandler))
-    bodies += [one.body for one in handlers if one.type is not None and "CancelledError" in ast.dump(one.type)]
-    return [(body[0].lineno, body[-1].end_lineno or 0) for body in bodies if body]
+    return [
+        _Block(node.lineno, body[0].lineno, body[-1].end_lineno or 0, _asks_quark(body))
+        for node in cast("list[ast.Try]", nodes)
+        if hasattr(node, "finalbody")
+        for body in (node.finalbody, *(one.body for one in node.handlers if _names_cancellation(one)))
+        if body
+    ]
+
+
+def _names_cancellation(handler: ast.ExceptHandler) -> bool:
+    return handler.type is not None and "CancelledError" in ast.dump(handler.type)
+
+
+def _asks_quark(body: list[ast.stmt]) -> bool:
+    calls = (node for statement in body for node in ast.walk(statement) if isinstance(node, ast.Call))
+    return any(_ASKS_QUARK.fullmatch(ast.unparse(call.func)) for call in calls)

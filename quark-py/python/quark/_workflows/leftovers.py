@@ -6,6 +6,8 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Optional, TypeVar
 
 from .._actors.interleaving import View
+from .._actors.refusals import failure, first_verdict
+from .._actors.retries import RetryLater, final, is_final, sole_member
 from .._fence.callbacks import group_of, waiters_of
 from .._fence.waiting_tasks import context_of, frames_of
 from .._runtime.owner import running, running_step
@@ -25,11 +27,25 @@ async def with_all_steps(view: View, job: Awaitable[_Result], loop: asyncio.Abst
     try:
         result = await job
     except BaseException as error:
+        if view.level is not None and isinstance(error, Exception):
+            view.level.is_last = _ends_job(view, error)
         await unwind(view.job, view.level, error)
+        if view.level is not None and view.level.has_cleaned_up:
+            final(sole_member(first_verdict(error)))  # Its steps are progress, which would give the job new attempts.
         raise
     if view.level is not None:
+        view.level.is_last = True
         await view.level.finish(True)
     return result
+
+
+def _ends_job(view: View, raised: Exception) -> bool:
+    error, facts = sole_member(first_verdict(raised)), view.job.facts()
+    if facts is None or isinstance(error, RetryLater):
+        return False
+    *_, is_last_attempt, _ = facts
+    policy = view.actor._quark_runner.retry_policy
+    return is_last_attempt or failure(error)[2] or is_final(policy, error, None, view.job.given_never)
 
 
 async def unwind(job: "Job", level: Optional[Level], error: BaseException) -> None:
@@ -44,7 +60,8 @@ async def unwind(job: "Job", level: Optional[Level], error: BaseException) -> No
         if level is not None:
             await level.finish(False, spares_attempts=is_failure)
     if is_failure and (tasks := _others()):
-        await _end(tasks, tasks, (job.steps() if level is None else level.steps).fail())
+        cancelled = [task for task in tasks if not (level is not None and level.is_last and is_cleaning_up(task))]
+        await _end(tasks, cancelled, (job.steps() if level is None else level.steps).fail())
 
 
 async def end_branches() -> None:

@@ -136,6 +136,7 @@ class Race(_Entry[Winner[_Value]]):
         outer, context = self._level, contexts.separate()
         level = Level(outer.job, outer.actor, step.steps(), CurrentStep(*step.attempt), outer)
         level.attempt, level.thread = step, threading.get_ident() if task is None else None
+        level.is_race = True
         context.run(running_step.set, level)
         branches: list[_Branch] = []
         try:

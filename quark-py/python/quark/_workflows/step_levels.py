@@ -16,6 +16,7 @@ from .._runtime.errors import CallCancelledError
 from .._runtime.owner import direct_call, running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current
+from .clean_up import is_cleaning_up, is_running_clean_up
 from .unawaited import Unawaited
 
 if TYPE_CHECKING:
@@ -106,6 +107,17 @@ class Level:
         self.waiter: Optional[asyncio.Task[Any]] = None
         #: The step belongs to the clean-up of its job.
         self.cleans_up: bool = outer is not None and outer.cleans_up
+        #: The step belongs to the clean-up of a branch that has outlived the job's code.
+        self.follows_end: bool = outer is not None and outer.follows_end
+        #: Only for a job: its code has ended, and no further attempt follows.
+        self.is_last = False
+        #: Only for a job: a branch has begun a step of its clean-up since then.
+        self.has_cleaned_up = False
+        #: A step of a branch's clean-up that the end of its code has prevented.
+        self.skipped_clean_up: Optional[str] = None
+        self.is_race = False
+        #: It is a branch of a race, or within one.
+        self.may_lose: bool = outer is not None and (outer.is_race or outer.may_lose)
         self._is_finishing = False
         self._spares_attempts = False
         #: Its code has ended with an error, or was interrupted.
@@ -170,6 +182,16 @@ class Level:
         return any(level._is_finishing for level in self.outwards())
 
     @property
+    def has_ended_step(self) -> bool:
+        """The same without the job's own code."""
+        return any(level._is_finishing for level in self.outwards()[:-1])
+
+    def note_skipped_clean_up(self, name: str) -> None:
+        for level in self.outwards():
+            if level._is_finishing:
+                level.skipped_clean_up = level.skipped_clean_up or name
+
+    @property
     def spares_attempts(self) -> bool:
         """Whether that code has failed, and the attempts that run beside it are still within their grace."""
         return self._spares_attempts or any(level._spares_attempts for level in self._chain)
@@ -219,12 +241,14 @@ class Level:
     def stays_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks and not is_about_to_be_cancelled(task)
 
-    def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep, is_wait: bool) -> None:
+    def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep, is_wait: bool, follows_end: bool = False) -> None:
         """Notes that a task is in a step or a wait, until it leaves."""
-        if self.is_within_finished if is_wait else self._is_finishing or self.spares_attempts:
+        if self.is_within_finished if is_wait else not follows_end and (self._is_finishing or self.spares_attempts):
             import asyncio
 
             raise asyncio.CancelledError("the job or the step that has created this task has ended")
+        if follows_end:
+            self.outermost.has_cleaned_up = True
         self._tasks[task] = step
         if id(task) == self.task:
             self._own_task = task
@@ -269,8 +293,10 @@ class Level:
                 self._all_left.set()
 
     def cancel_steps(self) -> None:
+        spares_clean_up = self.spares_attempts and self.outermost.is_last
         for task in self._tasks:
-            task.cancel()
+            if not (spares_clean_up and is_cleaning_up(task)):
+                task.cancel()
 
     def _end_grace(self) -> None:
         self._spares_attempts = False
@@ -299,9 +325,12 @@ class Level:
         if not has_succeeded:
             self.cancel_steps()
         try:
-            if self._tasks:
+            while self._tasks:  # A branch may go from its step to one of its clean-up.
                 self._all_left = self._all_left or asyncio.Event()
+                self._all_left.clear()
                 await self._all_left.wait()
+                if not has_succeeded:
+                    break
         except asyncio.CancelledError:
             if has_succeeded:
                 await self.finish(False)
@@ -432,8 +461,6 @@ def admit_request() -> None:
     if view is None or view.job.actor_id is None or not view.job.is_cancelled:
         return
     import asyncio
-
-    from .clean_up import is_running_clean_up
 
     level: Optional[Level] = running_step.get()
     cleans_up = level is not None and level.cleans_up or is_running_clean_up()

@@ -39,7 +39,7 @@ from .._runtime.tracebacks import traceback_text
 from .._runtime.types import Seconds
 from .._values.converter import Role
 from .._values.messages import UnfitResult, shortened
-from .clean_up import handles_cancellation, is_running_clean_up
+from .clean_up import handles_cancellation, is_running_clean_up, line_of_clean_up_ahead
 from .step_levels import (
     CurrentStep,
     Level,
@@ -135,6 +135,10 @@ async def hold(level: Level, reason: str, ends_job: bool = False) -> NoReturn:
     raise AssertionError("a hold ends with the run")
 
 
+def _skipped(name: str, branch: str) -> str:
+    return f"the step {name!r} cannot clean up after a branch {branch}; give the earlier step a compensation with .undo"
+
+
 def _new_races(level: Level) -> "Races":
     from .branch_order import Races
 
@@ -160,6 +164,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
     """A coroutine that begins when it is first awaited, so that options can be chained to it."""
 
     _is_wait = False
+    #: It is a step in the clean-up of a branch that may lose a race, or that has outlived the code around it.
+    _cleans_up_branch = False
 
     def __init__(self, level: Level, plan: _Plan) -> None:
         self._level, self._plan, self._annotation = level, plan, EMPTY
@@ -218,7 +224,9 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         except Misfit as misfit:
             reason, ends_job = str(misfit), isinstance(misfit, NewMisfit)
         except CallCancelledError as error:
-            raise _cancellation(error) from None
+            if (problem := self._note_skip()) is None:
+                raise _cancellation(error) from None
+            reason, ends_job = problem, True
         try:
             _halt(self._level, None, reason, ends_job)
         except CallCancelledError as error:
@@ -230,7 +238,23 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         level = self._level = current_level(f"the step {self._plan.name!r}")
         if level.steps.needs_clean_up:
             self._plan.cleans_up = level.cleans_up or self._follows_cancellation or is_running_clean_up()
+        elif not self._is_wait and (level.may_lose or level.is_within_finished):
+            self._cleans_up_branch = level.follows_end or self._follows_cancellation or is_running_clean_up()
         return self._plan.cleans_up and not level.cleans_up
+
+    @property
+    def _follows_end(self) -> bool:
+        """Before a further attempt, a branch does not clean up, because it will go on."""
+        return self._cleans_up_branch and self._level.outermost.is_last and not self._level.has_ended_step
+
+    def _note_skip(self) -> Optional[str]:
+        """Follows its cancellation. Returns why the job must fail. No replay enters a loser, so no hold would do."""
+        level = self._level
+        if not self._cleans_up_branch or level.job.is_cancelled:
+            return None
+        level.note_skipped_clean_up(self._plan.name)
+        has_lost = level.attempt is not None and level.attempt.has_lost()
+        return _skipped(self._plan.name, "that has lost its race") if has_lost else None
 
     async def _run(self) -> _Result:
         if not self._note_clean_up():
@@ -259,7 +283,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                     raise Misfit(problem)
             step = self._begin(task)
             try:
-                self._level.enter(task, step, self._is_wait)
+                self._level.enter(task, step, self._is_wait, self._follows_end)
                 if self._plan.is_in_branch or step.finish() is not None:
                     self._level.enter_race(task, _new_races)
                 if self._waits:
@@ -291,8 +315,12 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
             return self._result(given)
         except Misfit as misfit:
             reason, ends_job = str(misfit), isinstance(misfit, NewMisfit)
-        except CallCancelledError as error:
-            raise _cancellation(error) from None
+        except (CallCancelledError, asyncio.CancelledError) as error:
+            if (problem := self._note_skip()) is None:
+                if isinstance(error, CallCancelledError):
+                    raise _cancellation(error) from None
+                raise
+            reason, ends_job = problem, True
         await hold(self._level, reason, ends_job)
 
     def _look_for_timer(self, task: "asyncio.Task[Any]", step: _quark.OpenStep) -> None:
@@ -337,6 +365,13 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         # It belongs to the step that awaits it, which need not be the one that has made it.
         level = self._level = current_level(f"the step {self._plan.name!r}")
         level.check_awaited(is_over=False)
+        if level.may_lose and not (level.is_race or level.steps.needs_clean_up):
+            # It may lose while its job is suspended, and then its code does not run again.
+            if (line := line_of_clean_up_ahead(task, level.task)) is not None:
+                raise Misfit(
+                    f"the clean-up at {line} would be skipped if its branch loses the race; give the earlier step a "
+                    "compensation with .undo, or put the `try` around the race"
+                )
         if self._annotation is EMPTY:
             self._annotation = self._declared()
         self._results = results_of(type(level.actor), self._annotation)
@@ -582,6 +617,7 @@ class Step(_Entry[_Result], OneStep):
         level.takes_steps = not (self._plan.timeout or self._plan.has_undo or self._plan.limits)
         level.timeout, level.attempt = self._plan.timeout, step
         level.cleans_up = level.cleans_up or self._plan.cleans_up
+        level.follows_end = self._follows_end
         return level
 
     async def _attempt(self, step: _quark.OpenStep, level: Level, loop: "asyncio.AbstractEventLoop") -> _Report:
@@ -598,6 +634,7 @@ class Step(_Entry[_Result], OneStep):
                 raise
             await level.finish(True)
             level.check_awaited(is_over=True)
+            await self._refuse_skip(level)
             return result
         except (Withdrawn, Discarded):
             return False
@@ -607,7 +644,18 @@ class Step(_Entry[_Result], OneStep):
             stray_threads.watch(error)
             raise
         except Exception as error:
-            return self._failed(level, error)
+            report = self._failed(level, error)
+        message, data, is_refusal, advice, code = report
+        if is_refusal or advice == "never":
+            await self._refuse_skip(level)
+        elif level.skipped_clean_up is not None:  # This attempt may be the last.
+            message += f"; unless a retry follows, {_skipped(level.skipped_clean_up, 'of a step that has ended')}"
+        return message, data, is_refusal, advice, code
+
+    async def _refuse_skip(self, level: Level) -> None:
+        """Precedes its outcome, after which no replay would come to the clean-up of its branches."""
+        if level.skipped_clean_up is not None:
+            await hold(level, _skipped(level.skipped_clean_up, "of a step that has ended"))
 
     def _failed(self, level: Level, raised: BaseException) -> _Report:
         error, runner = sole_member(first_verdict(raised)), level.actor._quark_runner

@@ -1,0 +1,302 @@
+"""A step in the `finally` of a branch runs, or its job says that it cannot."""
+
+import asyncio
+import contextlib
+import threading
+
+import pytest
+
+import quark
+from boxes import Closed
+from quark.testing import Cluster
+from support import LIMIT, eventually
+
+DAY = 86_400
+ONCE = quark.Retry(attempts=1)
+effects = []
+is_in_try = threading.Event()
+
+
+@pytest.fixture(autouse=True)
+def no_effects():
+    effects.clear()
+    is_in_try.clear()
+
+
+@pytest.fixture
+async def cluster():
+    async with Cluster(restart_jobs=False) as cluster:
+        yield cluster
+
+
+async def note(what: str) -> None:
+    effects.append(what)
+
+
+def effect(what):
+    return quark.step(what, note, what)
+
+
+async def release() -> None:
+    await effect("release")
+    await effect("report")
+
+
+async def is_locked() -> bool:
+    return is_in_try.is_set()
+
+
+async def decline() -> None:
+    await eventually(is_locked)
+    raise Closed(since=1)
+
+
+async def hang() -> None:
+    await asyncio.Event().wait()
+
+
+async def reason_of_hold(job):
+    async def is_held() -> bool:
+        info = await job.info()
+        assert not info.ended, info
+        return info.waits_for == "a rollback or a fix"
+
+    await eventually(is_held)
+    return (await job.info()).error
+
+
+async def with_lock(work, clean_up=release) -> None:
+    await effect("lock")
+    try:
+        is_in_try.set()
+        await work()
+    finally:
+        await clean_up()
+
+
+BRANCHES = {
+    "waits": lambda: with_lock(lambda: quark.until("never")),
+    "is in a step that outlasts the grace": lambda: with_lock(lambda: quark.step("work", hang)),
+    "is in no step": lambda: with_lock(hang),
+    "is an outer step": lambda: quark.step("outer", with_lock, lambda: quark.until("never")),
+    "cleans up in an outer step": lambda: with_lock(hang, lambda: quark.step("outer", release)),
+}
+
+
+@pytest.mark.parametrize("branch", BRANCHES)
+async def test_a_branch_cleans_up_beside_a_failure_that_ends_its_job(quark_cluster, branch):
+    @quark.task(grace=2)
+    async def order() -> None:
+        await asyncio.gather(BRANCHES[branch](), quark.step("pay", decline))
+
+    async with quark_cluster.silo("a", tasks=[order]):
+        with pytest.raises(Closed):
+            await (await order.astart()).result(LIMIT)
+    assert effects == ["lock", "release", "report"]
+
+
+async def test_a_failure_does_not_cut_off_a_clean_up_that_has_begun(cluster):
+    has_begun, has_failed = asyncio.Event(), asyncio.Event()
+
+    async def slowly() -> None:
+        has_begun.set()
+        await has_failed.wait()
+
+    async def clean_up():
+        await quark.step("slowly", slowly)
+        await release()
+
+    async def fail():
+        await has_begun.wait()
+        has_failed.set()
+        raise ConnectionError
+
+    @quark.task(retry=ONCE)
+    async def order() -> None:
+        await asyncio.gather(with_lock(lambda: effect("work"), clean_up), fail())
+
+    async with cluster.silo("a", tasks=[order]):
+        with pytest.raises(quark.JobFailed, match="ConnectionError"):
+            await (await order.astart()).result(LIMIT)
+    assert effects == ["lock", "work", "release", "report"]
+
+
+async def test_a_branch_keeps_its_lock_until_the_last_attempt_has_failed(cluster):
+    async def fail():
+        await is_within.wait()
+        is_within.clear()
+        effects.append("failure")
+        raise ConnectionError
+
+    async def work():
+        is_within.set()
+        await quark.until("never")
+
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+    async def order() -> None:
+        await asyncio.gather(with_lock(work), fail())
+
+    is_within = asyncio.Event()
+    async with cluster.silo("a", tasks=[order]):
+        with pytest.raises(quark.JobFailed, match="ConnectionError"):
+            await (await order.astart()).result(LIMIT)
+    assert effects == ["lock", "failure", "failure", "release", "report"]
+
+
+async def test_a_branch_cleans_up_when_its_job_catches_the_failure_and_returns(quark_cluster):
+    @quark.task
+    async def order() -> None:
+        with contextlib.suppress(Closed):
+            await asyncio.gather(BRANCHES["waits"](), quark.step("pay", decline))
+
+    async with quark_cluster.silo("a", tasks=[order]):
+        await (await order.astart()).result(LIMIT)
+    assert effects == ["lock", "release", "report"]
+
+
+async def test_a_clean_up_that_hangs_does_not_keep_its_job_from_failing(cluster):
+    @quark.task(grace=0.1)
+    async def order() -> None:
+        await asyncio.gather(with_lock(hang, lambda: quark.step("release", hang)), quark.step("pay", decline))
+
+    async with cluster.silo("a", tasks=[order]):
+        with pytest.raises(Closed):
+            await (await order.astart()).result(LIMIT)
+
+
+@pytest.mark.parametrize("catches", [False, True])
+async def test_a_step_that_would_end_without_the_clean_up_of_its_branch_holds_the_job(quark_cluster, catches):
+    async def both() -> None:
+        with contextlib.suppress(*[Closed] * catches):
+            await asyncio.gather(BRANCHES["waits"](), quark.step("pay", decline))
+
+    @quark.task
+    async def order() -> None:
+        await quark.step("both", both)
+
+    async with quark_cluster.silo("a", tasks=[order]):
+        reason = await reason_of_hold(await order.astart())
+    assert "'release'" in reason and "compensation" in reason
+
+
+async def test_a_step_that_runs_out_of_attempts_names_the_clean_up_that_it_has_left_out(cluster):
+    async def fail():
+        await eventually(is_locked)
+        raise ConnectionError
+
+    @quark.task(retry=ONCE)
+    async def order() -> None:
+        await quark.step("both", lambda: asyncio.gather(BRANCHES["waits"](), fail()))
+
+    async with cluster.silo("a", tasks=[order]):
+        with pytest.raises(quark.JobFailed, match="ConnectionError.*'release'.*compensation"):
+            await (await order.astart()).result(LIMIT)
+
+
+async def test_a_branch_of_a_step_cleans_up_in_the_attempt_that_succeeds(cluster):
+    is_within = asyncio.Event()
+
+    async def work():
+        is_within.set()
+        await (hang() if quark.current_step().attempt == 1 else effect("work"))
+
+    async def fail_once():
+        await is_within.wait()
+        if quark.current_step().attempt == 1:
+            raise ConnectionError
+
+    @quark.task(retry=quark.Retry(pauses=(0.01, 0.01)))
+    async def order() -> None:
+        await quark.step("both", lambda: asyncio.gather(with_lock(work), fail_once()))
+
+    async with cluster.silo("a", tasks=[order]):
+        await (await order.astart()).result(LIMIT)
+    assert effects == ["lock", "work", "release", "report"]
+
+
+async def waits_in_try() -> None:
+    try:
+        await quark.until("confirmed")
+    finally:
+        await quark.step("release", note, "release")
+
+
+async def gathers_in_try() -> None:
+    try:
+        await asyncio.gather(quark.until("confirmed"))
+    except asyncio.CancelledError:
+        await quark.step("release", note, "release")
+        raise
+
+
+def blocks_in_try() -> None:
+    try:
+        quark.until("confirmed").blocking()
+    finally:
+        quark.step("release", effects.append, "release").blocking()
+
+
+@pytest.mark.parametrize("card", [waits_in_try, gathers_in_try, blocks_in_try])
+async def test_a_branch_of_a_race_that_relies_on_a_step_in_finally_holds_its_job_before_it_can_lose(cluster, card):
+    @quark.task
+    async def collect() -> None:
+        await quark.race("pay", quark.step("card", card), quark.until("transfer"))
+
+    async with cluster.silo("a", tasks=[collect]):
+        reason = await reason_of_hold(await collect.astart())
+    assert __file__ in reason and "compensation" in reason
+
+
+@pytest.mark.parametrize("is_blocking", [False, True])
+async def test_a_loser_that_comes_to_a_step_in_its_clean_up_fails_its_job(cluster, is_blocking):
+    is_within = threading.Event()
+
+    @contextlib.contextmanager
+    def lock():
+        try:
+            yield is_within.set()
+        finally:
+            quark.step("release", effects.append, "release").blocking()
+
+    def on_thread() -> None:
+        with lock():
+            quark.until("never").blocking()
+
+    async def work():
+        is_within.set()
+        await quark.until("never")
+
+    def race(*card):
+        return quark.race("pay", quark.step("card", *card), quark.step("transfer", is_within.wait, LIMIT))
+
+    async def on_loop() -> None:
+        await race(with_lock, work)
+
+    def blocking() -> None:
+        race(on_thread).blocking()
+
+    collect = quark.task(blocking if is_blocking else on_loop)
+    async with cluster.silo("a", tasks=[collect]):
+        with pytest.raises(quark.JobFailed, match="'release'.*compensation"):
+            await (await collect.astart()).result(LIMIT)
+
+
+async def test_a_step_in_finally_around_a_race_and_plain_clean_up_within_it_hold_nothing(quark_cluster):
+    async def card() -> None:
+        try:
+            await quark.until("confirmed")
+        finally:
+            await asyncio.sleep(0)
+
+    @quark.task
+    async def collect() -> None:
+        try:
+            await quark.race("pay", quark.step("card", card), quark.race("other", quark.sleep("deadline", DAY)))
+        finally:
+            await quark.step("release", note, "release")
+
+    async with quark_cluster.silo("a", tasks=[collect]):
+        job = await collect.astart()
+        await quark_cluster.advance(days=2)
+        await job.result(LIMIT)
+    assert effects == ["release"]
