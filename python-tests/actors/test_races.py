@@ -14,7 +14,7 @@ import quark
 from boxes import each_store  # noqa: F401
 from quark.admin import Admin
 from quark.testing import Cluster
-from support import LIMIT, until
+from support import LIMIT, eventually, until
 
 DAY = 24 * 3600
 ONCE = quark.Retry(attempts=1)
@@ -374,27 +374,81 @@ async def test_a_child_that_has_succeeded_and_lost_is_compensated_or_named(clust
     assert (runs, "nothing reverses" in caplog.text) == (["refund child"] * has_undo, not has_undo)
 
 
-@pytest.mark.parametrize("has_undo", [True, False])
-async def test_a_race_that_the_code_cancels_names_the_compensations_that_it_leaves(cluster, caplog, has_undo):
-    async def card():
-        await (compensated("charge") if has_undo else step("charge"))
-        await quark.until("confirmed")
+async def by_card():
+    await compensated("charge")
+    await quark.until("confirmed")
 
+
+@pytest.mark.parametrize("way", ["cancels", "cancels and returns", "returns", "cancels within a step"])
+async def test_a_job_that_would_go_on_from_a_race_without_a_winner_is_held(cluster, way):
+    async def pay():
+        racing = asyncio.create_task(quark.race("pay", quark.step("card", by_card), quark.until("transfer")))
+        await asyncio.wait([racing, asyncio.create_task(quark.until("enough"))], return_when=asyncio.FIRST_COMPLETED)
+        if "cancels" in way:
+            racing.cancel()
+        if way == "cancels":
+            await step("invoice")
+
+    async def is_held():
+        info = await job.info()
+        assert not info.ended
+        return info.waits_for == "a rollback or a fix"
+
+    job = await start((lambda: quark.step("outer", pay)) if way == "cancels within a step" else pay)
+    await cluster.advance(DAY)
+    await job.signal("enough")
+    await eventually(is_held)
+    await job.signal("a replay")
+    await cluster.advance(DAY)
+    await eventually(is_held)
+    assert "the race 'pay' has no winner" in (await job.info()).error and runs == ["charge"]
+    await job.cancel()
+    await until("the refund", lambda: runs == ["charge", "refund charge"])
+
+
+async def test_a_job_that_cancels_the_race_of_a_child_is_held(cluster):
     async def script():
-        racing = asyncio.ensure_future(quark.race("pay", quark.step("card", card), quark.until("transfer")))
-        await quark.until("enough")
+        racing = asyncio.create_task(quark.race("ship", quark.step("post", races_child, 9), quark.until("fetched")))
+        await quark.sleep("day", DAY)
         racing.cancel()
-        await asyncio.wait([racing])
 
     job = await start(script)
-    await reaches(job, "pay/card/confirmed", "waiting")
+    await cluster.advance(2 * DAY)
+    assert "the race 'ship' has no winner" in str((await job.info()).error)
+
+
+async def test_a_race_that_a_failure_cancels_is_compensated_with_its_job(cluster):
+    async def script():
+        racing = asyncio.create_task(quark.race("pay", quark.step("card", by_card), quark.until("transfer")))
+        try:
+            await quark.until("ready")
+            await step("pack").retry(ONCE)
+        except quark.StepFailed:
+            racing.cancel()
+            await step("alert")
+            raise
+
+    broken.add("pack")
+    job = await start(script)
     await cluster.advance(DAY)
-    assert "cancelled without a winner" not in caplog.text, "a suspension is no such cancellation"
-    await job.signal("enough")
+    await job.signal("ready")
+    await fails(job, "pack")
+    await until("the refund", lambda: runs == ["charge", "pack", "alert", "refund charge"])
+
+
+async def test_the_code_may_cancel_a_race_of_waits(cluster):
+    async def script():
+        racing = asyncio.create_task(quark.race("answer", quark.until("yes"), quark.until("no")))
+        await asyncio.wait([racing, asyncio.create_task(quark.sleep("day", DAY))], return_when=asyncio.FIRST_COMPLETED)
+        racing.cancel()
+        if sys.version_info < (3, 11):
+            await asyncio.wait([racing])
+        await step("remind")
+
+    job = await start(script)
+    await cluster.advance(2 * DAY)
     await job.result(LIMIT)
-    if has_undo:
-        await until("the warning", lambda: "cancelled without a winner" in caplog.text)
-    assert (runs, "cancelled without a winner" in caplog.text) == (["charge"], has_undo)
+    assert runs == ["remind"]
 
 
 @pytest.mark.parametrize("notifies", [False, True])

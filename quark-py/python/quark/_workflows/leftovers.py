@@ -12,6 +12,7 @@ from .._fence.callbacks import group_of, waiters_of
 from .._fence.waiting_tasks import context_of, frames_of
 from .._runtime.owner import running, running_step
 from .clean_up import is_cleaning_up
+from .dropped_races import refuse_dropped_race
 from .step_levels import Level, order_asyncio
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ async def with_all_steps(view: View, job: Awaitable[_Result], loop: asyncio.Abst
     if view.level is not None:
         view.level.is_last = True
         await view.level.finish(True)
+        await refuse_dropped_race(view.level)
     return result
 
 

@@ -124,6 +124,23 @@ class Race(_Entry[Winner[_Value]]):
     def _declared(self) -> Any:
         return Any
 
+    def _begin(self, task: "Optional[asyncio.Task[Any]]") -> _quark.OpenStep:
+        step = super()._begin(task)
+        if task is not None and not all(entry._is_wait for entry in self._entries):
+            has_effect = any(entry._plan.has_undo or entry._plan.kind == "child" for entry in self._entries)
+            self._level.open_races[self._plan.name] = task, has_effect
+        return step
+
+    async def _run(self) -> Winner[_Value]:
+        """A cancellation leaves it among the open ones."""
+        try:
+            winner = await super()._run()
+        except Exception:
+            self._level.open_races.pop(self._plan.name, None)
+            raise
+        self._level.open_races.pop(self._plan.name, None)
+        return winner
+
     def _result(self, data: bytes) -> Winner[_Value]:
         """A race that was skipped in the past gives None, as a step does."""
         return cast("Winner[_Value]", self._winner and self._winner.as_winner())

@@ -135,6 +135,8 @@ class Level:
         #: The tasks that are in a wait or a child.
         self.waits: dict[asyncio.Task[Any], OpenWait] = {}
         self.left_pending: dict[asyncio.Task[Any], LeftPending] = {}
+        #: The races that have begun and have no outcome: their tasks, and whether a branch is a child or has an undo.
+        self.open_races: dict[str, tuple[asyncio.Task[Any], bool]] = {}
         self.unawaited: Unawaited = Unawaited()
         #: The names of the steps that have begun.
         self.begun: set[str] = set()
@@ -182,6 +184,10 @@ class Level:
         return any(level._is_finishing for level in self.outwards())
 
     @property
+    def has_lost(self) -> bool:
+        return self.attempt is not None and self.attempt.has_lost()
+
+    @property
     def has_ended_step(self) -> bool:
         """The same without the job's own code."""
         return any(level._is_finishing for level in self.outwards()[:-1])
@@ -206,7 +212,7 @@ class Level:
         """
         self.left_pending = {task: left for task, left in self.left_pending.items() if not task.done()}
         for task, left in self.left_pending.items():
-            if left.caller in callers and (wait := self.waits.get(task)) and self.stays_in_step(task):
+            if left.caller in callers and (wait := self.waits.get(task)) and self.keeps_step(task):
                 if left.has_timed_out or wait.kind in ("signal", "race"):
                     return (
                         f"asyncio.wait at {left.line} has left {wait.name!r} open, and the job goes on beside it; "
@@ -240,6 +246,10 @@ class Level:
 
     def stays_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks and not is_about_to_be_cancelled(task)
+
+    def keeps_step(self, task: "asyncio.Task[Any]") -> bool:
+        """From Python 3.11 on, this is also false for a cancelled race that waits for its branches."""
+        return self.stays_in_step(task) and not getattr(task, "cancelling", int)()
 
     def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep, is_wait: bool, follows_end: bool = False) -> None:
         """Notes that a task is in a step or a wait, until it leaves."""

@@ -40,6 +40,7 @@ from .._runtime.types import Seconds
 from .._values.converter import Role
 from .._values.messages import UnfitResult, shortened
 from .clean_up import handles_cancellation, is_running_clean_up, line_of_clean_up_ahead
+from .dropped_races import refuse_dropped_race
 from .step_levels import (
     CurrentStep,
     Level,
@@ -171,6 +172,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         self._level, self._plan, self._annotation = level, plan, EMPTY
         self._coroutine: Optional[Coroutine[Any, Any, _Result]] = None
         self._follows_cancellation = handles_cancellation()
+        self._follows_error = sys.exc_info()[1] is not None
         #: The identity of the task that has made it, if that may matter.
         self._maker = id(_asynchronous()[0].current_task()) if level.left_pending and has_running_loop() else None
         #: The line of a timer of asyncio around it in its own task, which cannot be seen while that task runs.
@@ -253,8 +255,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         if not self._cleans_up_branch or level.job.is_cancelled:
             return None
         level.note_skipped_clean_up(self._plan.name)
-        has_lost = level.attempt is not None and level.attempt.has_lost()
-        return _skipped(self._plan.name, "that has lost its race") if has_lost else None
+        return _skipped(self._plan.name, "that has lost its race") if level.has_lost else None
 
     async def _run(self) -> _Result:
         if not self._note_clean_up():
@@ -281,6 +282,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
             if self._level.left_pending and not self._level.steps.needs_clean_up:
                 if (problem := self._level.forgotten_wait(id(task), self._maker)) is not None:
                     raise Misfit(problem)
+            if self._level.open_races and not self._follows_error:
+                await refuse_dropped_race(self._level)
             step = self._begin(task)
             try:
                 self._level.enter(task, step, self._is_wait, self._follows_end)
@@ -635,6 +638,7 @@ class Step(_Entry[_Result], OneStep):
             await level.finish(True)
             level.check_awaited(is_over=True)
             await self._refuse_skip(level)
+            await refuse_dropped_race(level)
             return result
         except (Withdrawn, Discarded):
             return False
