@@ -387,6 +387,8 @@ async def test_a_job_that_would_go_on_from_a_race_without_a_winner_is_held(clust
         if "cancels" in way:
             racing.cancel()
         if way == "cancels":
+            if sys.version_info < (3, 11):  # There a cancellation shows only when the branches have ended.
+                await asyncio.wait([racing])
             await step("invoice")
 
     async def is_held():
