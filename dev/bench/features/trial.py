@@ -82,7 +82,8 @@ class Trial(contextlib.ExitStack):
         return self
 
     def process(self, *command: Any, **variables: str) -> subprocess.Popen[str]:
-        """Starts a process that ends with the trial."""
+        """Starts a process that ends with the trial, also if that is killed."""
+        command = ("setpriv", "--pdeathsig=KILL", *command)
         pipe, environment = subprocess.PIPE, {**os.environ, **variables}
         started = subprocess.Popen(
             command, cwd=FOLDER, env=environment, text=True, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL
