@@ -90,7 +90,7 @@ class Awaited(quark.Actor):
 
 class Project:
     def __init__(self, folder, url, cluster):
-        self.folder, self.cluster = folder, cluster
+        self.folder, self.url, self.cluster = folder, url, cluster
         given = psycopg.conninfo.conninfo_to_dict(url)
         self.database = {"ENGINE": "django.db.backends.postgresql", "NAME": given["dbname"], "TEST": {"NAME": cluster}}
         self.database.update(USER=given["user"], HOST=given["host"], PORT=given["port"])

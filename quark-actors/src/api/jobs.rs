@@ -238,7 +238,7 @@ impl Jobs {
         starts.store(self.in_store_only()?).await
     }
 
-    /// Gives a task and an id a schedule, in place of the one that they have. Not a stable interface.
+    /// Replaces or removes the schedule of a task and an id. Not a stable interface.
     ///
     /// # Errors
     /// Those of the store.
@@ -247,14 +247,13 @@ impl Jobs {
         self.in_store_only()?.schedule(schedule).await
     }
 
-    /// Removes the schedule of a task and an id, if there is one. Not a stable interface.
+    /// The same after the commit of a transaction that has handed it in. Not a stable interface.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for a name or an id that no task can have; those of the store.
+    /// Those of the store.
     #[doc(hidden)]
-    pub async fn unschedule(&self, task: &str, id: &str) -> Result<()> {
-        host::check_call(task, id, "")?;
-        self.in_store_only()?.unschedule(&ActorKey::new(task, id)).await
+    pub async fn take_in_schedule(&self, schedule: &TaskSchedule) -> Result<()> {
+        self.in_store_only()?.take_in_schedule(schedule).await
     }
 
     fn in_store_only(&self) -> Result<&StoreClient> {

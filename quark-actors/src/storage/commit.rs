@@ -23,7 +23,7 @@ use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
 use super::new_starts::NewStarts;
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
-use super::transactions::{HandedSignal, Transaction};
+use super::transactions::{HandedRequest, Intake, Transaction};
 use super::{ActorKey, Record, ReminderChange, Tag};
 
 /// The shortest time for which a store keeps a tombstone.
@@ -438,7 +438,7 @@ pub trait CommitStore: Send + Sync + 'static {
 
 /// The part of a store that works with the [transactions](super::transactions) of applications.
 pub trait TransactionStore: Send + Sync {
-    /// Returns true if the intake has a message or a signal.
+    /// Returns true if a transaction has handed in a message or a request that still waits.
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>>;
 
     /// Returns the last time at which another read has seen, along the way, that it has none.
@@ -453,11 +453,16 @@ pub trait TransactionStore: Send + Sync {
     /// Returns a message that is in the intake, or in that queue of its receiver.
     fn handed_in(&self, actor: ActorKey, id: MessageId) -> BoxFuture<'static, Result<Option<StoredMessage>>>;
 
-    /// Returns the oldest signals of the intake, or `only` those for one actor.
-    fn signals(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<HandedSignal>>>;
+    /// Returns the oldest requests of an intake, or `only` those for one actor.
+    fn requests(
+        &self,
+        intake: Intake,
+        only: Option<ActorKey>,
+    ) -> BoxFuture<'static, Result<Vec<HandedRequest>>>;
 
     /// Removes them.
-    fn remove_signals(&self, signals: Vec<HandedSignal>) -> BoxFuture<'static, Result<()>>;
+    fn remove_requests(&self, intake: Intake, requests: Vec<HandedRequest>)
+    -> BoxFuture<'static, Result<()>>;
 
     /// Adds tasks without keys as a transaction would, as of this time.
     fn start_tasks(&self, tasks: NewStarts, sent: SystemTime) -> BoxFuture<'static, Result<()>>;

@@ -12,14 +12,23 @@ use tokio::sync::oneshot;
 
 use super::ActorKey;
 
-/// A signal that a transaction has handed in. It waits in an intake of its own.
-pub struct HandedSignal {
+/// The intakes beside that of messages. Anybody may carry out their requests, and removes them afterwards.
+#[derive(Clone, Copy)]
+pub enum Intake {
+    /// Signals for jobs.
+    Signals,
+    /// Changes of the schedules of tasks.
+    Schedules,
+}
+
+/// What a transaction has handed in to such an intake.
+pub struct HandedRequest {
     actor: ActorKey,
     place: i64,
     body: Bytes,
 }
 
-impl HandedSignal {
+impl HandedRequest {
     pub(super) fn new(actor: ActorKey, place: i64, body: Bytes) -> Self {
         Self { actor, place, body }
     }

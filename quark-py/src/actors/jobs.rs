@@ -207,18 +207,6 @@ impl Jobs {
         ask(py, None, async move { all.start_many(&starts).await }, |py, _| Ok(py.None()))
     }
 
-    #[pyo3(signature = (bridge, task, id))]
-    fn unschedule<'py>(
-        &self,
-        py: Python<'py>,
-        bridge: Option<&Bound<'py, Bridge>>,
-        task: String,
-        id: String,
-    ) -> Reply<'py> {
-        let all = self.0.clone();
-        ask(py, bridge, async move { all.unschedule(&task, &id).await }, |py, ()| Ok(py.None()))
-    }
-
     /// Returns whether the task has a job with this id that has not ended.
     #[pyo3(signature = (bridge, task, id, signal, current = None))]
     #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]

@@ -127,7 +127,7 @@ impl Starts {
     }
 }
 
-/// A start of a task with the times at which it repeats.
+/// A start of a task with the times at which it repeats, or the removal of such a schedule.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct TaskSchedule(jobs::TaskSchedule);
 
@@ -146,14 +146,33 @@ impl TaskSchedule {
         jobs::TaskSchedule::new(letter, times).map(Self).or_raise(py)
     }
 
-    #[pyo3(signature = (bridge, jobs))]
+    #[staticmethod]
+    fn removal(py: Python<'_>, task: &str, id: &str) -> PyResult<Self> {
+        jobs::TaskSchedule::removal(task, id).map(Self).or_raise(py)
+    }
+
+    /// Returns it for `quark.hand_in_schedule`.
+    fn encoded(&self) -> Vec<u8> {
+        self.0.encoded()
+    }
+
+    /// With `is_handed_in`, a transaction that has committed has left it in the intake.
+    #[pyo3(signature = (bridge, jobs, is_handed_in))]
     fn store<'py>(
         &self,
         py: Python<'py>,
         bridge: Option<&Bound<'py, Bridge>>,
         jobs: &Jobs,
+        is_handed_in: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         let (schedule, jobs) = (self.0.clone(), jobs.0.clone());
-        ask(py, bridge, async move { jobs.schedule(&schedule).await }, |py, ()| Ok(py.None()))
+        let stored = async move {
+            match is_handed_in {
+                // Silos make up for what fails here.
+                true => jobs.take_in_schedule(&schedule).await.or(Ok(())),
+                false => jobs.schedule(&schedule).await,
+            }
+        };
+        ask(py, bridge, stored, |py, ()| Ok(py.None()))
     }
 }

@@ -90,21 +90,27 @@ impl StoreClient {
         self.through_outage(timeout, write).await
     }
 
-    /// Gives a task and an id a schedule.
+    /// Changes the schedule of a task and an id.
     pub(crate) async fn schedule(&self, schedule: &TaskSchedule) -> Result<()> {
-        let Some(due) = self.through_outage(None, |_| schedule.store(&self.link)).await? else {
-            return Ok(());
-        };
+        let due = self.through_outage(None, |_| schedule.store(&self.link)).await?;
+        self.announce_schedule(schedule, due);
+        Ok(())
+    }
+
+    /// The same for a change that a committed transaction has handed in.
+    pub(crate) async fn take_in_schedule(&self, schedule: &TaskSchedule) -> Result<()> {
+        let take_in = |_| task_schedules::take_in(&self.link, schedule.actor());
+        self.announce_schedule(schedule, self.through_outage(Some(Duration::ZERO), take_in).await?);
+        Ok(())
+    }
+
+    fn announce_schedule(&self, schedule: &TaskSchedule, due: Option<Duration>) {
+        let Some(due) = due else { return };
         let (clock, partition) = (self.link.clock(), schedule.actor().partition());
         match &self.caller {
             Some(caller) => scanner::announce_reminder(caller, clock, partition, due),
             None => _ = clock.wake_pollers(Some(partition)),
         }
-        Ok(())
-    }
-
-    pub(crate) async fn unschedule(&self, actor: &ActorKey) -> Result<()> {
-        self.through_outage(None, |_| task_schedules::remove(&self.link, actor)).await
     }
 
     /// Repeats a write that may be repeated, while the store is away and the timeout has not passed. `write` gets the end of that.

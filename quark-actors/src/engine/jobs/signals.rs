@@ -17,7 +17,7 @@ use crate::rules::jobs::{Change, JobId, KnownSignals, Skipped, StoredJob};
 use crate::rules::workflows::{Entries, MAX_UNREAD, Signal, SignalTally, job_of_signal_key};
 use crate::storage::ActorKey;
 use crate::storage::jobs::{JobQuery, JobRow, Stage};
-use crate::storage::transactions::HandedSignal;
+use crate::storage::transactions::{HandedRequest, Intake};
 
 /// Stores a signal after those of committed transactions. Returns the job, and false if that has ended without the signal.
 ///
@@ -142,7 +142,7 @@ pub(crate) async fn take_in(link: &StoreLink, only: Option<&ActorKey>, wake: Wak
 /// The same for the oldest ones. Returns false if there were none.
 pub(crate) async fn take_in_page(link: &StoreLink, only: Option<&ActorKey>, wake: Wake<'_>) -> Result<bool> {
     let Some(store) = link.transactions() else { return Ok(false) };
-    let page = store.signals(only.cloned()).await?;
+    let page = store.requests(Intake::Signals, only.cloned()).await?;
     if page.is_empty() {
         return Ok(false);
     }
@@ -150,10 +150,10 @@ pub(crate) async fn take_in_page(link: &StoreLink, only: Option<&ActorKey>, wake
     page.iter().for_each(|handed| by_line.entry(handed.actor()).or_default().push(handed));
     let each = by_line.into_values().map(|signals| store_in_order(link, signals, wake));
     try_join_all(each.collect::<Vec<_>>()).await?;
-    store.remove_signals(page).await.map(|()| true)
+    store.remove_requests(Intake::Signals, page).await.map(|()| true)
 }
 
-async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wake<'_>) -> Result<()> {
+async fn store_in_order(link: &StoreLink, signals: Vec<&HandedRequest>, wake: Wake<'_>) -> Result<()> {
     for handed in signals {
         let signal = Signal::decode(handed.body().clone()).ok();
         let Some((job, signal)) = signal.as_ref().and_then(Signal::job).zip(signal) else {

@@ -1,4 +1,4 @@
-//! Admits the messages and signals that transactions of applications have handed in, and wakes their receivers.
+//! Admits the messages, signals and schedules that transactions of applications have handed in, and wakes their receivers.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::intake::MESSAGES;
 use crate::base::clock::WorkGuard;
 use crate::engine::jobs::signals;
+use crate::engine::reminders::task_schedules;
 use crate::engine::wakeup::Wakeup;
 use crate::persist::StoreLink;
 use crate::storage::commit::TransactionStore;
@@ -67,7 +68,8 @@ async fn admit(caller: &Caller, link: &StoreLink) -> Result<bool> {
     }
     let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, WorkGuard::default());
     store.admit(None).await?.into_iter().for_each(|actor| wake(actor, Wakeup::Messages));
-    signals::take_in_page(link, None, &wake).await.map(|_| true)
+    signals::take_in_page(link, None, &wake).await?;
+    task_schedules::take_in_page(link).await.map(|()| true)
 }
 
 /// That is the first silo. The store lets silos that admit at once take turns.

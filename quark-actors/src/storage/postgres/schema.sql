@@ -686,7 +686,7 @@ BEGIN
     tasks := ARRAY(SELECT quark.packed(j, j.result IS NULL AND octet_length(j.arguments) + octet_length(j.body) <= 2048)
         FROM quark.routed_tasks(cl, names, mosts, lowests, until, taken, owned, queues, rounds, last_keys, closed, front) j);
     tasks[1] := record_send((quark.passed_entries() - passed, quark.touched_buffers() - buffers, last_number,
-        is_idle AND NOT quark.has_intake(cl) AND NOT quark.has_intake(cl || ' signals'))) || coalesce(tasks[1], '');
+        is_idle AND NOT quark.has_intake(cl))) || coalesce(tasks[1], '');
     RETURN QUERY SELECT unnest(tasks);
 END $$;
 
@@ -2168,9 +2168,17 @@ BEGIN
         AND key = quark.index_key(convert_to(concat_ws(E'\n', 'quark.signal', its_name, request), 'UTF8')));
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.remove_signals(cl text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+-- Hands in a change of the schedule of a task and an id, as `task_schedules.rs` encodes it. It locks nothing, and needs a silo's rights.
+CREATE OR REPLACE FUNCTION quark.hand_in_schedule(cl text, task text, id text, change bytea) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    PERFORM quark.check_numbers();
+    INSERT INTO quark.message VALUES (quark.intake(cl || ' schedules'), nextval('quark.numbers'), quark.now_ms(), 0, 0,
+        uuid_send(gen_random_uuid()), convert_to(task, 'UTF8'), convert_to(id, 'UTF8'), change);
+    RETURN true;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.remove_requests(intake text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     PERFORM quark.commit_durably();
-    DELETE FROM quark.message WHERE queue = quark.intake(cl || ' signals') AND place = ANY (places);
+    DELETE FROM quark.message WHERE queue = quark.intake(intake) AND place = ANY (places);
     RETURN FOUND;
 END $$;
 
@@ -2215,7 +2223,8 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.has_intake(cl text) RETURNS bool LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
-    RETURN (SELECT place FROM quark.message WHERE queue = quark.intake(cl) ORDER BY place LIMIT 1) IS NOT NULL;
+    RETURN (SELECT first.place FROM unnest('{""," signals"," schedules"}'::text[]) suffix, LATERAL (
+        SELECT place FROM quark.message WHERE queue = quark.intake(cl || suffix) ORDER BY place LIMIT 1) first LIMIT 1) IS NOT NULL;
 END $$;
 
 -- Moves the oldest rows of the intake for each type, or only those for one actor, to their receivers, and returns these. So a bulk for

@@ -12,19 +12,19 @@ use super::{PostgresStore, new_starts, rows};
 use crate::storage::commit::{Commit, TransactionStore};
 use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
-use crate::storage::transactions::{HandedSignal, SqlError, Transaction};
+use crate::storage::transactions::{HandedRequest, Intake, SqlError, Transaction};
 use crate::storage::{ActorKey, to_millis};
 
 /// One statement, because a silo may move the message meanwhile.
 const HANDED_IN: &str = "SELECT place, id, NULL::bytea, sent, version, due, ''::bytea, body FROM quark.message WHERE id = $5 AND (
     queue + 0 = quark.intake($1) AND sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8')
     OR queue + 0 = (SELECT number FROM quark.queue WHERE cluster = $1 AND part = $4 AND type = $2 AND id = $3 AND key = 'transactions'))";
-const SIGNALS: &str =
+const REQUESTS: &str =
     "SELECT convert_from(sender, 'UTF8'), convert_from(note, 'UTF8'), place, body FROM quark.message
-    WHERE queue = quark.intake($1 || ' signals') AND queue < 0
+    WHERE queue = quark.intake($1 || $4::text) AND queue < 0
         AND ($2::text IS NULL OR sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8'))
     ORDER BY place LIMIT 32";
-const REMOVE_SIGNALS: &str = "quark.remove_signals($1, $2::text::int8[])";
+const REMOVE_REQUESTS: &str = "quark.remove_requests($1 || $2::text, $3::text::int8[])";
 const START_TASKS: &str = "quark.store_starts($1, $2, $3, $4, $5, NULL, NULL, NULL, $6)";
 /// The code with which the store refuses a commit that has joined a transaction.
 const REFUSED: &str = "QK002";
@@ -32,8 +32,7 @@ const REFUSED: &str = "QK002";
 impl TransactionStore for PostgresStore {
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>> {
         self.run(|store| async move {
-            let found =
-                store.read("SELECT quark.has_intake($1) OR quark.has_intake($1 || ' signals')", &[]).await?;
+            let found = store.read("SELECT quark.has_intake($1)", &[]).await?;
             found.first().map_or(Ok(false), |row| rows::field(row, 0))
         })
     }
@@ -67,23 +66,32 @@ impl TransactionStore for PostgresStore {
         })
     }
 
-    fn signals(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<HandedSignal>>> {
-        self.run(|store| async move {
+    fn requests(
+        &self,
+        intake: Intake,
+        only: Option<ActorKey>,
+    ) -> BoxFuture<'static, Result<Vec<HandedRequest>>> {
+        self.run(move |store| async move {
             let (of, id) =
                 only.as_ref().map(|actor| (actor.actor_type.as_str(), actor.actor_id.as_str())).unzip();
-            let signal = |row| {
+            let request = |row| {
                 let body = Bytes::copy_from_slice(rows::field(row, 3)?);
-                Ok(HandedSignal::new(rows::actor(row)?, rows::field(row, 2)?, body))
+                Ok(HandedRequest::new(rows::actor(row)?, rows::field(row, 2)?, body))
             };
-            store.read(SIGNALS, &[&of, &id]).await?.iter().map(signal).collect()
+            store.read(REQUESTS, &[&of, &id, &suffix(intake)]).await?.iter().map(request).collect()
         })
     }
 
-    fn remove_signals(&self, signals: Vec<HandedSignal>) -> BoxFuture<'static, Result<()>> {
-        self.run(|store| async move {
-            let places: Vec<_> = signals.iter().map(|signal| signal.place().to_string()).collect();
+    fn remove_requests(
+        &self,
+        intake: Intake,
+        requests: Vec<HandedRequest>,
+    ) -> BoxFuture<'static, Result<()>> {
+        self.run(move |store| async move {
+            let places: Vec<_> = requests.iter().map(|request| request.place().to_string()).collect();
             let (cluster, places) = (store.cluster.as_str(), format!("{{{}}}", places.join(",")));
-            store.links.write(Access::DurableWrite, REMOVE_SIGNALS, &[&cluster, &places.as_str()]).await?;
+            let values: [&dyn Parameter; 3] = [&cluster, &suffix(intake), &places.as_str()];
+            store.links.write(Access::DurableWrite, REMOVE_REQUESTS, &values).await?;
             Ok(())
         })
     }
@@ -115,6 +123,14 @@ impl TransactionStore for PostgresStore {
             Ok(record_literal(&[&[&id as &dyn Parameter][..], &values].concat()))
         });
         Box::pin(async move { with.commit(text.await?).await?.map_or(Ok(true), judged) })
+    }
+}
+
+/// Returns what follows the name of the cluster in that of an intake.
+fn suffix(intake: Intake) -> &'static str {
+    match intake {
+        Intake::Signals => " signals",
+        Intake::Schedules => " schedules",
     }
 }
 

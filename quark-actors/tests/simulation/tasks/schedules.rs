@@ -38,7 +38,8 @@ impl Starter<'_> {
         while self.scheduled().len() == newer {
             sleep(millis(300)).await;
         }
-        self.through_any_store(|jobs| async move { jobs.unschedule(TASK, ID).await }).await;
+        let removal = &TaskSchedule::removal(TASK, ID).expect("it is valid");
+        self.through_any_store(|jobs| async move { jobs.schedule(removal).await }).await;
         let (jobs, times) = (self.scheduled(), began.elapsed().div_duration_f64(INTERVAL) as usize);
         if jobs.len() > times + 1 && !self.book.run.ask(|model| model.runs().has_unsure_clocks()) {
             return Err(format!("a schedule has started {} jobs for {times} times", jobs.len()));

@@ -15,6 +15,7 @@ from .._runtime.requests import running_store
 from .._sql import eager_store, stand_in
 from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
+from .._sql.statements import Execute
 from . import environment, local_cluster
 
 #: The seconds for which a fork waits until a file of SQLite is closed.
@@ -131,10 +132,13 @@ class Framework(Protocol):
     def after_commit(self, work: Callable[[], object]) -> None:
         """Has it done after the commit of that transaction."""
 
-    def at_commit(self, work: Callable[[], object]) -> None:
-        """Has blocking work done after the commit of the running transaction, or at once without one."""
+    def at_commit(self, work: Callable[[], object], hand_in: Callable[[Execute], None]) -> None:
+        """Has blocking work done after the commit of the running transaction, or at once without one.
 
-    async def at_commit_async(self, work: Callable[[], object]) -> None: ...
+        A transaction on the store's database first runs `hand_in`.
+        """
+
+    async def at_commit_async(self, work: Callable[[], object], hand_in: Callable[[Execute], None]) -> None: ...
 
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""

@@ -32,7 +32,7 @@ class PreparedStart(Generic[_Result]):
         """Has the task started again and again: ``digest.using(id=7).prepare(7).schedule(cron="0 8 * * *")``.
 
         A task and an id have one schedule, which this replaces. Setting it again unchanged does nothing. It needs no
-        running worker. Within an atomic function or a transaction of Django, it is stored after the commit.
+        running worker. Within an atomic function or a transaction of Django, it is stored if that commits.
 
         Args:
             cron: A cron expression.
@@ -59,7 +59,7 @@ class PreparedStart(Generic[_Result]):
             problem = "a schedule cannot have one, because only its first run would start"
             raise InvalidArgumentError(f"idempotency_key={shortened(key)}: {problem}")
         native = process.new_native(_quark.TaskSchedule, letter, cron, zone_name(zone), every)
-        return schedules.Change(name, native.store)
+        return schedules.Change(name, letter.actor_id, native)
 
     def _keep_unconfirmed(self, job: Optional[str]) -> None:
         if job is not None:

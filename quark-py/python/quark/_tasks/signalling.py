@@ -26,7 +26,7 @@ def send(signal: Signal, cluster: str) -> bool:
         found = None if framework is None else framework.signal(signal)
         return bool(_send_now(signal, is_awaited=False)) if found is None else found
     # A thread cannot use the connection of an `async def`.
-    if not running.open.is_async and _has_store(running) and signal.is_possible(running.open.execute):
+    if not running.open.is_async and has_store(running) and signal.is_possible(running.open.execute):
         return _hurried(running, signal, signal.send(running.open.execute, cluster))
     stand_in.send_held_in_test()
     return _deferred(running, signal, signal.find(False, running.after_commit.started()))
@@ -41,13 +41,13 @@ async def send_async(signal: Signal, cluster: str) -> bool:
         return bool(await _send_now(signal, is_awaited=True)) if found is None else found
     if not running.open.is_async:
         return send(signal, cluster)
-    if _has_store(running) and await signal.is_possible(running.open.execute):
+    if has_store(running) and await signal.is_possible(running.open.execute):
         return _hurried(running, signal, await signal.send_async(running.open.execute, cluster))
     stand_in.send_held_in_test()
     return _deferred(running, signal, await signal.find(True, running.after_commit.started()))
 
 
-def _has_store(running: turns.Running) -> bool:
+def has_store(running: turns.Running) -> bool:
     return running.open.has_store and stand_in.current() is None
 
 

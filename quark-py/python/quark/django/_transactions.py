@@ -137,8 +137,7 @@ class Django:
 
     def _signal_in(self, connection: Any, signal: Signal, send: Optional[Execute]) -> bool:
         execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
-        is_for_server = not is_held and stand_in.current() is None and eager.runner() is None
-        if is_for_server and _has_store(connection) and signal.is_possible(execute):
+        if _is_on_server(connection) and signal.is_possible(execute):
             if (is_found := signal.send(send or execute, _settings.cluster())) and connection.in_atomic_block:
                 transaction.on_commit(signal.hurry, connection.alias)
             return is_found
@@ -171,18 +170,20 @@ class Django:
             _pending.keep(connection, work, _store)
         _eager.run_at_commit(connection, [])
 
-    def at_commit(self, work: Callable[[], object]) -> None:
-        """The same, or at once outside of transactions."""
+    def at_commit(self, work: Callable[[], object], hand_in: Callable[[Execute], None]) -> None:
+        """The same, or at once outside of transactions. One on the store's database first runs `hand_in`."""
         connection = connections[_settings.database()]
         if _is_held(connection) or _internals.is_in_own_block(connection):
+            if _is_on_server(connection):
+                hand_in(functools.partial(_execute, connection.alias))
             self.after_commit(work)
         else:
             others = filter(_has_transaction, connections.all(initialized_only=True))
             transaction.on_commit(work, next(others, connection).alias)
 
-    async def at_commit_async(self, work: Callable[[], object]) -> None:
+    async def at_commit_async(self, work: Callable[[], object], hand_in: Callable[[Execute], None]) -> None:
         """The same on an event loop."""
-        await sync_to_async(self.at_commit)(work)
+        await sync_to_async(self.at_commit)(work, hand_in)
 
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
@@ -205,6 +206,11 @@ def _has_store(connection: Any) -> bool:
     database = tuple(str(connection.settings_dict.get(name)) for name in ("HOST", "PORT", "NAME", "OPTIONS"))
     ask = functools.partial(_pending.ask_driver, connection)
     return connection.vendor == "postgresql" and joining.is_store(database, ask, own_url=_settings.database_url)
+
+
+def _is_on_server(connection: Any) -> bool:
+    """The same, unless a test or the setting ``eager`` stands in for the store."""
+    return not _is_held(connection) and stand_in.current() is None and eager.runner() is None and _has_store(connection)
 
 
 def _connection_for_sending() -> Any:
