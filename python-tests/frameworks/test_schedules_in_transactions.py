@@ -38,7 +38,8 @@ def stored(project):
 
 
 def waiting(project):
-    return len(Database(project.url).rows("SELECT 1 FROM quark.message WHERE queue = quark.intake(%s)", f"{project.cluster} schedules"))
+    changes = "SELECT 1 FROM quark.message WHERE queue = quark.intake(%s)"
+    return len(Database(project.url).rows(changes, f"{project.cluster} schedules"))
 
 
 async def test_a_worker_stores_what_a_view_has_committed_before_its_crash(project):

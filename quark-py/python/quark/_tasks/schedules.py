@@ -18,9 +18,10 @@ from . import eager, signalling
 
 #: An error would abort the transaction, whose role may have fewer privileges than that of the store's URL.
 _MAY_HAND_IN = Statement(
-    "SELECT EXISTS (SELECT FROM pg_namespace n JOIN pg_proc p ON pronamespace = n.oid JOIN pg_class c ON relnamespace = n.oid "
-    "WHERE nspname = 'quark' AND proname = 'hand_in_schedule' AND relname = 'message' AND has_schema_privilege(n.oid, 'USAGE') "
-    "AND has_function_privilege(p.oid, 'EXECUTE') AND has_table_privilege(c.oid, 'INSERT'))"
+    "SELECT EXISTS (SELECT FROM pg_namespace n JOIN pg_proc p ON pronamespace = n.oid "
+    "JOIN pg_class c ON relnamespace = n.oid WHERE nspname = 'quark' AND proname = 'hand_in_schedule' "
+    "AND relname = 'message' AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE') "
+    "AND has_table_privilege(c.oid, 'INSERT'))"
 )
 
 
