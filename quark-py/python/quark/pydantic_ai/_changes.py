@@ -95,7 +95,7 @@ class Changes:
     async def check_deps(self, name: str, lost: Dict[str, str], deps: object) -> None:
         """Takes the marks that a completed tool has changed, as they were before it."""
         for place, _ in sorted(lost.items() & marks_of(deps).items()):
-            remedy = "read the tool's result from the run's messages instead, or, if it is a cache, give it a name such as price_cache"
+            remedy = "read the tool's result from the run's messages instead, or, if its loss does no harm, begin its name with an underscore"
             await self.hold(f"{name!r} has changed {place}, which is lost, because a completed tool is not replayed; {remedy}")
 
     def keep_rejected(self, call: ToolCallPart, context: RunContext[Any]) -> None:
