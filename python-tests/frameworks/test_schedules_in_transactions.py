@@ -10,7 +10,7 @@ from django_project import project  # noqa: F401
 from drivers import Database, database, driver, server  # noqa: F401
 from quark._tasks import schedules
 from quark.admin import Admin
-from support import LIMIT, until
+from support import LIMIT, own_postgres, until
 
 DIGEST = """
 import contextlib, os, quark
@@ -110,3 +110,36 @@ async def test_a_worker_stores_what_an_atomic_task_has_committed(database, drive
         await (await sign_up.astart()).result(LIMIT)
         reminders = "SELECT id FROM quark.reminder WHERE cluster = %s"
         await until("the schedule", lambda: database.rows(reminders, database.cluster) == [("ann",)])
+
+
+def test_the_change_that_commits_last_stays_whichever_was_made_first(project):
+    project.migrate()
+    code = """
+import threading
+from quark._tasks.schedules import Change
+
+def slow_view():
+    with transaction.atomic():
+        store, Change._store = Change._store, lambda _: None
+        schedule('ann', cron='0 7 * * *')
+        Change._store = store
+
+with transaction.atomic():
+    schedule('ann', cron='0 8 * * *')
+    (other := threading.Thread(target=slow_view)).start()
+    other.join()
+"""
+    view(project, code)
+    assert dict(stored(project))["ann"].startswith("0 8 * * *")
+
+
+async def test_a_change_does_not_read_the_others_of_its_transaction(project):
+    with own_postgres() as url:
+        project = type(project)(project.folder, url, project.cluster)
+        project.migrate()
+        view(project, "with transaction.atomic():\n    for user in range(200): schedule(str(user), every=900)")
+        others = "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
+        await until("the statistics of its connections", lambda: not Database(url).rows(others))
+        read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relid = 'quark.message'::regclass"
+        [(rows,)] = Database(url).rows(read)
+        assert len(stored(project)) == 200 <= rows < 2_000

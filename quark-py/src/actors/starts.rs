@@ -151,7 +151,7 @@ impl TaskSchedule {
         jobs::TaskSchedule::removal(task, id).map(Self).or_raise(py)
     }
 
-    /// Returns it for `quark.hand_in_schedule`.
+    /// Returns it for the table `quark.schedule_change`.
     fn encoded(&self) -> Vec<u8> {
         self.0.encoded()
     }

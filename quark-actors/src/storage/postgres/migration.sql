@@ -202,11 +202,11 @@ END LOOP;
 FOR one IN SELECT privilege_type, CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee
     FROM pg_class, aclexplode(relacl) WHERE oid = 'quark.message'::regclass
 LOOP
-    EXECUTE format('GRANT %s ON quark.turn%s TO %s', one.privilege_type,
+    EXECUTE format('GRANT %s ON quark.turn, quark.schedule_change%s TO %s', one.privilege_type,
         CASE WHEN found_format < 10 THEN ', quark.job, quark.entry' END, one.grantee);
 END LOOP;
 FOR one IN SELECT oid::regprocedure AS name, worker FROM pg_proc, unnest(workers) worker
-    WHERE pronamespace = 'quark'::regnamespace AND oid <> ALL (kept) AND proname <> ALL (new_functions)
+    WHERE pronamespace = 'quark'::regnamespace AND oid <> ALL (kept) AND proname <> ALL (new_functions || '{hand_in_schedule}')
 LOOP
     EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', one.name, one.worker);
 END LOOP;

@@ -13,7 +13,7 @@
 --   job        A job, from its start until it is forgotten.
 --   entry      What a step of a job has stored, or others have told the job, under the number of its `journal`.
 --   cleared, discarded   Messages and items that are gone, and that `sweep` has yet to delete.
---   turn       A commit that waits for the end of an application's transaction.
+--   turn, schedule_change   A commit and a change of a schedule that wait for the end of an application's transaction.
 --
 -- Silos write with `commit_batch` and `commit_with_jobs`. Applications use the views `states`, `jobs` and `steps`, and the functions
 -- `enqueue`, `start`, `start_job`, `start_task`, `start_task_with`, `signal`, `signal_task` and `state_index`. All else may change with
@@ -2168,17 +2168,46 @@ BEGIN
         AND key = quark.index_key(convert_to(concat_ws(E'\n', 'quark.signal', its_name, request), 'UTF8')));
 END $$;
 
--- Hands in a change of the schedule of a task and an id, as `task_schedules.rs` encodes it. It locks nothing, and needs a silo's rights.
-CREATE OR REPLACE FUNCTION quark.hand_in_schedule(cl text, task text, id text, change bytea) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+-- A transaction inserts its changes of the schedules of tasks here, as `task_schedules.rs` encodes them. They go to an intake of their own
+-- only when it commits, so that they have the order of the commits there. It locks nothing.
+CREATE UNLOGGED TABLE quark.schedule_change (cluster text NOT NULL, task text NOT NULL, id text NOT NULL, change bytea NOT NULL);
+
+-- Returns the first half of the id that such a change has in the intake.
+CREATE OR REPLACE FUNCTION quark.half_of_change(task text, id text) RETURNS bytea LANGUAGE sql STABLE AS $$
+    SELECT substr(sha256(convert_to(task || ':' || id, 'UTF8')), 1, 8)
+$$;
+
+CREATE OR REPLACE FUNCTION quark.hand_in_schedule() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$ BEGIN
     PERFORM quark.check_numbers();
-    INSERT INTO quark.message VALUES (quark.intake(cl || ' schedules'), nextval('quark.numbers'), quark.now_ms(), 0, 0,
-        uuid_send(gen_random_uuid()), convert_to(task, 'UTF8'), convert_to(id, 'UTF8'), change);
-    RETURN true;
+    INSERT INTO quark.message SELECT quark.intake(NEW.cluster || ' schedules'), place, quark.now_ms(), 0, 0,
+        quark.half_of_change(NEW.task, NEW.id) || int8send(place), convert_to(NEW.task, 'UTF8'), convert_to(NEW.id, 'UTF8'), NEW.change
+    FROM nextval('quark.numbers') place;
+    DELETE FROM quark.schedule_change WHERE ctid = NEW.ctid;
+    RETURN NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.remove_requests(intake text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+CREATE CONSTRAINT TRIGGER hand_in_schedule AFTER INSERT ON quark.schedule_change DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW EXECUTE FUNCTION quark.hand_in_schedule();
+ALTER TABLE quark.schedule_change ENABLE ALWAYS TRIGGER hand_in_schedule;
+
+-- Returns the oldest one in the intake for a task and an id.
+CREATE OR REPLACE FUNCTION quark.oldest_schedule_change(cl text, task text, a_id text) RETURNS SETOF quark.message LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE half bytea := quark.half_of_change(task, a_id);
+BEGIN
+    RETURN QUERY SELECT * FROM quark.message WHERE id BETWEEN half AND half || '\xffffffffffffffff'::bytea
+        AND queue + 0 = quark.intake(cl || ' schedules') AND sender = convert_to(task, 'UTF8') AND note = convert_to(a_id, 'UTF8')
+    ORDER BY id LIMIT 1;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.remove_requests(intake text, places int8[]) RETURNS bool LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$ BEGIN
     PERFORM quark.commit_durably();
-    DELETE FROM quark.message WHERE queue = quark.intake(intake) AND place = ANY (places);
+    DELETE FROM quark.message WHERE ctid = ANY (ARRAY(
+        SELECT (SELECT ctid FROM quark.message WHERE queue = quark.intake(intake) AND place = one) FROM unnest(places) one));
     RETURN FOUND;
 END $$;
 
@@ -2389,4 +2418,4 @@ GRANT EXECUTE ON FUNCTION quark.start_prepared, quark.commit_durably TO PUBLIC;
 
 -- These have their owner's rights, so a role needs a grant for them.
 REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start, quark.start_job, quark.start_task, quark.start_task_with FROM PUBLIC;
-REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task, quark.hand_in_schedule FROM PUBLIC;

@@ -24,6 +24,8 @@ const REQUESTS: &str =
     WHERE queue = quark.intake($1 || $4::text) AND queue < 0
         AND ($2::text IS NULL OR sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8'))
     ORDER BY place LIMIT 32";
+const OLDEST_SCHEDULE_CHANGE: &str =
+    "SELECT $2::text, $3::text, place, body FROM quark.oldest_schedule_change($1, $2, $3)";
 const REMOVE_REQUESTS: &str = "quark.remove_requests($1 || $2::text, $3::text::int8[])";
 const START_TASKS: &str = "quark.store_starts($1, $2, $3, $4, $5, NULL, NULL, NULL, $6)";
 /// The code with which the store refuses a commit that has joined a transaction.
@@ -78,7 +80,11 @@ impl TransactionStore for PostgresStore {
                 let body = Bytes::copy_from_slice(rows::field(row, 3)?);
                 Ok(HandedRequest::new(rows::actor(row)?, rows::field(row, 2)?, body))
             };
-            store.read(REQUESTS, &[&of, &id, &suffix(intake)]).await?.iter().map(request).collect()
+            let rows = match (intake, &only) {
+                (Intake::Schedules, Some(_)) => store.read(OLDEST_SCHEDULE_CHANGE, &[&of, &id]).await?,
+                _ => store.read(REQUESTS, &[&of, &id, &suffix(intake)]).await?,
+            };
+            rows.iter().map(request).collect()
         })
     }
 

@@ -18,10 +18,8 @@ from . import eager, signalling
 
 #: An error would abort the transaction, whose role may have fewer privileges than that of the store's URL.
 _MAY_HAND_IN = Statement(
-    "SELECT EXISTS (SELECT FROM pg_namespace n JOIN pg_proc p ON pronamespace = n.oid "
-    "JOIN pg_class c ON relnamespace = n.oid WHERE nspname = 'quark' AND proname = 'hand_in_schedule' "
-    "AND relname = 'message' AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE') "
-    "AND has_table_privilege(c.oid, 'INSERT'))"
+    "SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = 'quark' AND "
+    "relname = 'schedule_change' AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'INSERT'))"
 )
 
 
@@ -65,7 +63,7 @@ class Change:
 
     def _statement(self) -> Statement:
         values = self._location.cluster, self._task, self._id, self._native.encoded()
-        return Statement("SELECT quark.hand_in_schedule({}, {}, {}, {})", values)
+        return Statement("INSERT INTO quark.schedule_change VALUES ({}, {}, {}, {}) RETURNING true", values)
 
     def _store(self, is_awaited: bool = False) -> Any:
         return asked(is_awaited, lambda bridge: self._native.store(bridge, self._location.jobs(), self._is_handed_in))
