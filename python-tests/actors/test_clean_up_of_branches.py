@@ -143,6 +143,78 @@ async def test_a_branch_keeps_its_lock_until_the_last_attempt_has_failed(cluster
     assert effects == ["lock", "failure", "failure", "release", "report"]
 
 
+async def fail_once():
+    if "failure" not in effects:
+        effects.append("failure")
+        raise ConnectionError
+
+
+async def cancel_locked_branch() -> None:
+    has_begun = asyncio.Event()
+
+    async def work():
+        effects.append("work")
+        has_begun.set()
+        if "failure" not in effects:
+            await hang()
+
+    branch = asyncio.create_task(with_lock(lambda: quark.step("work", work)))
+    await has_begun.wait()
+    branch.cancel()
+    await asyncio.wait([branch])
+
+
+@pytest.mark.parametrize("is_in_step", [False, True])
+async def test_no_retry_runs_a_cancelled_step_after_its_clean_up(cluster, caplog, is_in_step):
+    async def code() -> None:
+        await cancel_locked_branch()
+        await fail_once()
+
+    @quark.task(retry=quark.Retry(pauses=(0.01, 0.01)))
+    async def order() -> None:
+        await (quark.step("outer", code) if is_in_step else code())
+
+    async with cluster.silo("a", tasks=[order]):
+        with pytest.raises(quark.JobFailed, match="ConnectionError"):
+            await (await order.astart()).result(LIMIT)
+    assert effects == ["lock", "work", "release", "report", "failure"]
+    assert "is not retried" in caplog.text
+
+
+async def test_a_job_that_has_gone_on_from_a_clean_up_or_a_timeout_is_retried(cluster):
+    async def after_clean_up() -> None:
+        has_begun = asyncio.Event()
+
+        async def work():
+            has_begun.set()
+            await quark.until("never")
+
+        branch = asyncio.create_task(with_lock(work))
+        await has_begun.wait()
+        await asyncio.gather(effect("winner"))
+        branch.cancel()
+        await asyncio.wait([branch])
+        await effect("next")
+
+    async def after_timeout() -> None:
+        try:
+            await asyncio.wait_for(quark.step("slow", hang), 0.01)
+        except asyncio.TimeoutError:
+            await effect("fallback")
+
+    @quark.task(retry=quark.Retry(pauses=(0.01, 0.01)))
+    async def order(has_timeout: bool) -> None:
+        await (after_timeout() if has_timeout else after_clean_up())
+        await fail_once()
+
+    async with cluster.silo("a", tasks=[order]):
+        await (await order.astart(False)).result(LIMIT)
+        assert effects == ["lock", "winner", "release", "report", "next", "failure"]
+        effects.clear()
+        await (await order.astart(True)).result(LIMIT)
+        assert effects == ["fallback", "failure"]
+
+
 async def test_a_branch_cleans_up_when_its_job_catches_the_failure_and_returns(quark_cluster):
     @quark.task
     async def order() -> None:
@@ -200,14 +272,14 @@ async def test_a_branch_of_a_step_cleans_up_in_the_attempt_that_succeeds(cluster
         is_within.set()
         await (hang() if quark.current_step().attempt == 1 else effect("work"))
 
-    async def fail_once():
+    async def fail_at_first():
         await is_within.wait()
         if quark.current_step().attempt == 1:
             raise ConnectionError
 
     @quark.task(retry=quark.Retry(pauses=(0.01, 0.01)))
     async def order() -> None:
-        await quark.step("both", lambda: asyncio.gather(with_lock(work), fail_once()))
+        await quark.step("both", lambda: asyncio.gather(with_lock(work), fail_at_first()))
 
     async with cluster.silo("a", tasks=[order]):
         await (await order.astart()).result(LIMIT)

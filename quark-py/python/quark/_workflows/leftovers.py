@@ -10,6 +10,7 @@ from .._actors.refusals import failure, first_verdict
 from .._actors.retries import RetryLater, final, is_final, sole_member
 from .._fence.callbacks import group_of, waiters_of
 from .._fence.waiting_tasks import context_of, frames_of
+from .._runtime.logging import logger
 from .._runtime.owner import running, running_step
 from .clean_up import is_cleaning_up
 from .dropped_races import refuse_dropped_race
@@ -31,8 +32,6 @@ async def with_all_steps(view: View, job: Awaitable[_Result], loop: asyncio.Abst
         if view.level is not None and isinstance(error, Exception):
             view.level.is_last = _ends_job(view, error)
         await unwind(view.job, view.level, error)
-        if view.level is not None and view.level.has_cleaned_up:
-            final(sole_member(first_verdict(error)))  # Its steps are progress, which would give the job new attempts.
         raise
     if view.level is not None:
         view.level.is_last = True
@@ -64,6 +63,11 @@ async def unwind(job: "Job", level: Optional[Level], error: BaseException) -> No
     if is_failure and (tasks := _others()):
         cancelled = [task for task in tasks if not (level is not None and level.is_last and is_cleaning_up(task))]
         await _end(tasks, cancelled, (job.steps() if level is None else level.steps).fail())
+    if is_failure and level is not None and level.has_cleaned_up:
+        final(sole_member(first_verdict(error)))
+        if not level.is_last:
+            text = "%s is not retried, because a cancelled branch would run again after the steps that clean up for it"
+            logger("quark.handler").warning(f"{text}; make the code that can fail a step", level.steps.job_id)
 
 
 async def end_branches() -> None:

@@ -111,7 +111,7 @@ class Level:
         self.follows_end: bool = outer is not None and outer.follows_end
         #: Only for a job: its code has ended, and no further attempt follows.
         self.is_last = False
-        #: Only for a job: a branch has begun a step of its clean-up since then.
+        #: A cancelled branch has begun a step of its clean-up, and the level's own code has not gone on to another.
         self.has_cleaned_up = False
         #: A step of a branch's clean-up that the end of its code has prevented.
         self.skipped_clean_up: Optional[str] = None

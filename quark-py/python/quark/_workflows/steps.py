@@ -172,7 +172,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         self._level, self._plan, self._annotation = level, plan, EMPTY
         self._coroutine: Optional[Coroutine[Any, Any, _Result]] = None
         self._follows_cancellation = handles_cancellation()
-        self._follows_error = sys.exc_info()[1] is not None
+        self._handled = sys.exc_info()[0]
         #: The identity of the task that has made it, if that may matter.
         self._maker = id(_asynchronous()[0].current_task()) if level.left_pending and has_running_loop() else None
         #: The line of a timer of asyncio around it in its own task, which cannot be seen while that task runs.
@@ -282,11 +282,13 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
             if self._level.left_pending and not self._level.steps.needs_clean_up:
                 if (problem := self._level.forgotten_wait(id(task), self._maker)) is not None:
                     raise Misfit(problem)
-            if self._level.open_races and not self._follows_error:
+            if self._level.open_races and self._handled is None:
                 await refuse_dropped_race(self._level)
             step = self._begin(task)
             try:
                 self._level.enter(task, step, self._is_wait, self._follows_end)
+                if self._handled is asyncio.CancelledError and id(task) != self._level.task and not self._is_wait:
+                    self._level.has_cleaned_up = True
                 if self._plan.is_in_branch or step.finish() is not None:
                     self._level.enter_race(task, _new_races)
                 if self._waits:
@@ -315,6 +317,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                 step.end()
             if id(task) != self._level.task:
                 last_in_branch.set((id(self._level), self._plan.name))
+            elif self._handled is None:
+                self._level.has_cleaned_up = False
             return self._result(given)
         except Misfit as misfit:
             reason, ends_job = str(misfit), isinstance(misfit, NewMisfit)
