@@ -2190,6 +2190,7 @@ END $$;
 CREATE CONSTRAINT TRIGGER hand_in_schedule AFTER INSERT ON quark.schedule_change DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW EXECUTE FUNCTION quark.hand_in_schedule();
 ALTER TABLE quark.schedule_change ENABLE ALWAYS TRIGGER hand_in_schedule;
+REVOKE EXECUTE ON FUNCTION quark.hand_in_schedule FROM PUBLIC;
 
 -- Returns the oldest one in the intake for a task and an id.
 CREATE OR REPLACE FUNCTION quark.oldest_schedule_change(cl text, task text, a_id text) RETURNS SETOF quark.message LANGUAGE plpgsql STABLE
@@ -2418,4 +2419,4 @@ GRANT EXECUTE ON FUNCTION quark.start_prepared, quark.commit_durably TO PUBLIC;
 
 -- These have their owner's rights, so a role needs a grant for them.
 REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start, quark.start_job, quark.start_task, quark.start_task_with FROM PUBLIC;
-REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task, quark.hand_in_schedule FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;
