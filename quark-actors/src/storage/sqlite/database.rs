@@ -206,6 +206,8 @@ impl Database {
     /// # Errors
     /// `INCOMPATIBLE` for an earlier format; `STORAGE_UNAVAILABLE`.
     fn keep_open(&mut self) -> Result<()> {
+        // A writer may have begun the log meanwhile, which this connection would then use without watching it.
+        self.open.take_if(|open| !open.parts.has_log());
         // Writes to a file that was moved, deleted or replaced would be lost.
         if let Some(OpenFile { connection, parts, .. }) = &self.open
             && let Some(gone) = parts.gone()

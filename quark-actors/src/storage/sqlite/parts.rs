@@ -43,6 +43,10 @@ impl Parts {
         Some(Self { file: Part::new(path.to_owned(), true), wal: beside("-wal"), shm: beside("-shm") })
     }
 
+    pub(super) fn has_log(&self) -> bool {
+        self.wal.opened.is_some()
+    }
+
     /// Returns the first path that no longer leads to the file that was opened.
     pub(super) fn gone(&self) -> Option<&Path> {
         [&self.file, &self.wal, &self.shm]
