@@ -96,7 +96,7 @@ async fn restored_backup() -> Folder {
 #[tokio::test]
 async fn a_reader_does_not_miss_the_companions_of_other_connections() {
     let folder = restored_backup().await;
-    let (reader, of_another) = (store(&sqlite_url(&folder)), folder.path().join("states.db-shm"));
+    let (reader, of_another) = (store(&sqlite_url(&folder)), folder.path().join("states.db-wal"));
     File::create(&of_another).unwrap();
     assert!(reader.load(ann()).await.unwrap().is_some());
     std::fs::remove_file(of_another).unwrap();
