@@ -191,3 +191,20 @@ async def test_the_last_turn_of_a_job_can_store_the_changed_copy(quark_cluster):
         flow = silo.actor(Flow, "a")
         await (await quark.start(flow.run)).result(LIMIT)
         assert await flow.notes() == ["tea"]
+
+
+async def test_a_change_after_the_last_turn_is_logged_with_its_job(quark_cluster, caplog):
+    async def script(self):
+        async with self.turn(last=True):
+            self.state.notes.append("last")
+        self.state.approver = "ann"
+
+    async def is_logged():
+        return "has changed self.state after its last turn" in caplog.text
+
+    Flow.script = script
+    async with quark_cluster.silo("a", actors=[Flow]) as silo:
+        job = await quark.start(silo.actor(Flow, "a").run)
+        await job.result(LIMIT)
+        await eventually(is_logged)
+    assert [record.levelname for record in caplog.records if job.id in record.getMessage()] == ["ERROR"]

@@ -82,7 +82,7 @@ def _is_lost(values: "Values", copy: Any, encoded: Optional[bytes]) -> bool:
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_first", "_turns", "_after_turns", "_values", "level", "state_reads", "effect", "task", "thread", "context_before")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_first", "_turns", "_after_turns", "_values", "level", "state_reads", "effect", "task", "thread", "context_before", "has_ended")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job: "Job" = job
@@ -95,6 +95,8 @@ class View:
         #: What the setting `context` returned before a job's code began.
         self.context_before: Dict[str, str] = {}
         self.state_reads = 0
+        #: The job has handed in its last turn, so nothing can hold it.
+        self.has_ended = False
         #: What a job has done outside of steps, and where. It would do so again after a wait.
         self.effect: Optional[Tuple[str, str]] = None
         #: The number of turns that the method holds or waits for. Counted only for `async with`.
@@ -157,7 +159,7 @@ class View:
     def check_unchanged(self) -> None:
         """Refuses changes of the copies, which are about to be dropped."""
         if (what := self.lost_change()) is not None:
-            self.actor._quark_runner.refuse_lost_change(self.job, what)
+            self.actor._quark_runner.refuse_lost_change(self.job, what, has_ended=self.has_ended)
 
     def lost_change(self) -> Optional[str]:
         """Names a copy that has a change which no turn has stored."""
@@ -370,6 +372,7 @@ class Turn:
             raise
         if state is not None:
             self._view.forget_copy_if_stored()
+        self._view.has_ended = self._is_last
         return lambda bridge: job.finish_turn(bridge, state, end)
 
     def _undo(self, job: "Job", actor: Any, error: BaseException) -> None:

@@ -298,10 +298,13 @@ class Runner:
         actor._quark_state, actor._quark_stored, actor._quark_unknown = loaded
         actor._quark_collections = None
 
-    def refuse_lost_change(self, job: Job, what: str) -> NoReturn:
+    def refuse_lost_change(self, job: Job, what: str, has_ended: bool = False) -> NoReturn:
         """Ends a method that has changed its copy of the state or of a map's value. A job would repeat its effects if it failed."""
         name = job.request.method_name if job.request else ""
         problem = f"{self.actor_type}.{name} has changed {what} outside of a turn, so the change is not stored; make it within"
+        if has_ended:
+            text = "%s.%s has changed %s after its last turn, so the change is not stored; make it within that turn (%s)"
+            logging.logger("quark.handler").error(text, self.actor_type, name, what, job.steps().job_id)
         if job.is_job:
             hold_at_once(running_steps() or job.steps(), f"{problem} a method that is a step, or change a copy.deepcopy() of it")
         raise RuntimeError(f"{problem} `with self.turn()`, or change a copy.deepcopy() of it")
