@@ -319,6 +319,82 @@ async def test_a_branch_of_a_race_that_relies_on_a_step_in_finally_holds_its_job
     assert __file__ in reason and "compensation" in reason
 
 
+@contextlib.asynccontextmanager
+async def locked():
+    try:
+        yield
+    finally:
+        await release()
+
+
+async def waits_in_with() -> None:
+    async with locked():
+        is_in_try.set()
+        await quark.until("confirmed")
+
+
+async def waits_before_a_helper() -> None:
+    await with_lock(lambda: quark.until("confirmed"))
+
+
+def blocks_in_with() -> None:
+    with contextlib.ExitStack() as stack:
+        stack.callback(lambda: quark.step("release", effects.append, "release").blocking())
+        is_in_try.set()
+        quark.until("confirmed").blocking()
+
+
+@pytest.mark.parametrize("card", [waits_in_with, waits_before_a_helper, blocks_in_with])
+async def test_a_branch_of_a_race_with_a_hidden_clean_up_holds_its_job_in_place_of_a_suspension(cluster, card):
+    @quark.task
+    async def collect() -> None:
+        await quark.race("pay", quark.step("card", card), quark.sleep("deadline", DAY))
+
+    async with cluster.silo("a", tasks=[collect]):
+        job = await collect.astart()
+        await cluster.advance(days=2)
+        reason = await reason_of_hold(job)
+    assert "'release'" in reason and "compensation" in reason
+
+
+async def test_a_stop_holds_the_job_of_such_a_branch_until_a_fix_is_deployed(cluster):
+    def collect_with(card):
+        @quark.task(name="collect")
+        async def collect() -> str:
+            return (await quark.race("pay", quark.step("card", card), quark.until("transfer"))).name
+
+        return collect
+
+    async def fixed() -> None:
+        await effect("lock")
+        await quark.until("confirmed")
+
+    old = collect_with(waits_before_a_helper)
+    async with cluster.silo("a", tasks=[old]):
+        job = await old.astart()
+        await eventually(is_locked)
+    assert "'release'" in await reason_of_hold(job)
+    async with cluster.silo("b", tasks=[collect_with(fixed)]):
+        await job.signal("confirmed")
+        assert await job.result(LIMIT) == "card"
+
+
+@pytest.mark.parametrize("has_rested", [False, True])
+@pytest.mark.parametrize("card", [waits_in_with, waits_before_a_helper, blocks_in_with])
+async def test_such_a_branch_cleans_up_when_its_job_is_cancelled(cluster, card, has_rested):
+    @quark.task
+    async def collect() -> None:
+        await quark.race("pay", quark.step("card", card), quark.until("transfer"))
+
+    async with cluster.silo("a", tasks=[collect]):
+        job = await collect.astart()
+        await (cluster.advance(days=2) if has_rested else eventually(is_locked))
+        await job.cancel()
+        with pytest.raises(quark.JobCancelled):
+            await job.result(LIMIT)
+    assert effects.count("release") == 1
+
+
 @pytest.mark.parametrize("is_blocking", [False, True])
 async def test_a_loser_that_comes_to_a_step_in_its_clean_up_fails_its_job(cluster, is_blocking):
     is_within = threading.Event()

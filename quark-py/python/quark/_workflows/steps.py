@@ -252,7 +252,11 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
     def _note_skip(self) -> Optional[str]:
         """Follows its cancellation. Returns why the job must fail. No replay enters a loser, so no hold would do."""
         level = self._level
-        if not self._cleans_up_branch or level.job.is_cancelled:
+        if not self._cleans_up_branch:
+            return None
+        if level.job.is_cancelled:
+            if level.may_lose:
+                level.steps.hold_for_clean_up(requests.encodable(_skipped(self._plan.name, "that loses its race")))
             return None
         level.note_skipped_clean_up(self._plan.name)
         return _skipped(self._plan.name, "that has lost its race") if level.has_lost else None
