@@ -344,7 +344,32 @@ def blocks_in_with() -> None:
         quark.until("confirmed").blocking()
 
 
-@pytest.mark.parametrize("card", [waits_in_with, waits_before_a_helper, blocks_in_with])
+async def close_and_release() -> None:
+    await asyncio.sleep(0.05)
+    await release()
+
+
+async def closes_first() -> None:
+    await with_lock(lambda: quark.until("confirmed"), close_and_release)
+
+
+async def closes_in_a_step() -> None:
+    await quark.step("inner", closes_first)
+
+
+async def closes_in_a_gather() -> None:
+    await asyncio.gather(closes_first(), quark.until("other"))
+
+
+async def closes_in_a_group() -> None:
+    async with asyncio.TaskGroup() as group:
+        group.create_task(closes_first())
+
+
+CLOSING = [closes_first, closes_in_a_step, closes_in_a_gather, *[closes_in_a_group] * hasattr(asyncio, "TaskGroup")]
+
+
+@pytest.mark.parametrize("card", [waits_in_with, waits_before_a_helper, blocks_in_with, *CLOSING])
 async def test_a_branch_of_a_race_with_a_hidden_clean_up_holds_its_job_in_place_of_a_suspension(cluster, card):
     @quark.task
     async def collect() -> None:
@@ -355,6 +380,63 @@ async def test_a_branch_of_a_race_with_a_hidden_clean_up_holds_its_job_in_place_
         await cluster.advance(days=2)
         reason = await reason_of_hold(job)
     assert "'release'" in reason and "compensation" in reason
+
+
+class Seat(quark.Actor[int]):
+    async def free(self) -> None:
+        effects.append("free")
+
+
+@quark.task
+async def free_seat() -> None:
+    effects.append("free")
+
+
+REQUESTS = {"call": lambda: quark.ref(Seat, "1").free(), "start": lambda: free_seat.astart()}
+
+
+@pytest.mark.parametrize("kind", REQUESTS)
+async def test_so_does_a_clean_up_by_a_call_or_a_start(cluster, kind):
+    @quark.task
+    async def collect() -> None:
+        card = quark.step("card", with_lock, lambda: quark.until("confirmed"), REQUESTS[kind])
+        await quark.race("pay", card, quark.sleep("deadline", DAY))
+
+    async with cluster.silo("a", tasks=[collect, free_seat], actors=[Seat]):
+        job = await collect.astart()
+        await cluster.advance(days=2)
+        reason = await reason_of_hold(job)
+    assert __file__ in reason and "compensation" in reason
+
+
+@pytest.mark.parametrize("kind", REQUESTS)
+async def test_a_clean_up_that_outlasts_the_suspension_of_its_job_asks_nothing_of_quark(cluster, kind):
+    is_suspended, has_ended = asyncio.Event(), asyncio.Event()
+
+    async def clean_up() -> None:
+        await is_suspended.wait()
+        try:
+            await REQUESTS[kind]()
+        finally:
+            has_ended.set()
+
+    @quark.task
+    async def order() -> None:
+        await asyncio.gather(with_lock(lambda: quark.until("confirmed"), clean_up), quark.until("other"))
+
+    async def is_waiting() -> bool:
+        return await job.status() == "waiting"
+
+    async with cluster.silo("a", tasks=[order, free_seat], actors=[Seat]):
+        job = await order.astart()
+        await eventually(is_waiting)
+        is_suspended.set()
+        await asyncio.wait_for(has_ended.wait(), LIMIT)
+        await job.signal("other")
+        await job.signal("confirmed")
+        await job.result(LIMIT)
+        await cluster.settle()
+    assert effects == ["lock", "free"]
 
 
 async def test_a_stop_holds_the_job_of_such_a_branch_until_a_fix_is_deployed(cluster):

@@ -33,8 +33,8 @@ pub(super) fn join(
         Some(in_race) if in_race.is_branch() && plan.if_past.is_some() => {
             Err(Error::invalid("branch", path.to_string(), "has if_past; give that to the race"))
         }
-        // The cancellation of a job closes all branches, but not their clean-up.
-        in_race => Ok(in_race.filter(|in_race| in_race.is_branch() || !journal.is_of_clean_up(path))),
+        // The cancellation of a job closes all branches, but not what their host knows to be their clean-up.
+        in_race => Ok(in_race.filter(|in_race| in_race.is_branch() || plan.cleans_up != Some(true))),
     });
     joined.inspect_err(|_| journal.end(number))
 }

@@ -420,6 +420,7 @@ class Runner:
     ) -> Optional[Job]:
         """Ends a step that raised. With `is_left_running`, its thread still runs, so the state counts as changed."""
         if job.is_job and (level := getattr(running.get(), "level", None)) is not None:
+            level.is_unwound = job.is_cancelled and not level.steps.needs_clean_up
             for cause in failed_steps_in(error):
                 level.steps.name_cause(cause)
             error = first_verdict(error)

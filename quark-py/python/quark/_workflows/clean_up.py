@@ -63,6 +63,13 @@ def is_cleaning_up(task: "asyncio.Task[Any]") -> bool:
     return any(_has_clean_up(frames_of(one)) for one in tasks_around(task))
 
 
+def is_in_clean_up(task: "asyncio.Task[Any]") -> bool:
+    """The same without the tasks that await it."""
+    from .._fence.waiting_tasks import frames_of
+
+    return _has_clean_up(frames_of(task))
+
+
 def line_of_clean_up_ahead(task: "Optional[asyncio.Task[Any]]", last_task: Optional[int]) -> Optional[str]:
     """Returns where a step or a start is written in the clean-up of a ``try`` that the running code is within."""
     frames = list(_own_frames())

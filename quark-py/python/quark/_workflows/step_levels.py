@@ -15,8 +15,8 @@ from .._fence.cancellation import is_about_to_be_cancelled
 from .._runtime.errors import CallCancelledError
 from .._runtime.owner import direct_call, running, running_step
 from .._runtime.process import has_running_loop
-from .._runtime.requests import current
-from .clean_up import is_cleaning_up, is_running_clean_up
+from .._runtime.requests import current, encodable
+from .clean_up import is_cleaning_up, is_in_clean_up, is_running_clean_up
 from .unawaited import Unawaited
 
 if TYPE_CHECKING:
@@ -111,6 +111,8 @@ class Level:
         self.follows_end: bool = outer is not None and outer.follows_end
         #: Only for a job: its code has ended, and no further attempt follows.
         self.is_last = False
+        #: Only for a job: its code was unwound, and will resume.
+        self.is_unwound = False
         #: A cancelled branch has begun a step of its clean-up, and the level's own code has not gone on to another.
         self.has_cleaned_up = False
         #: A step of a branch's clean-up that the end of its code has prevented.
@@ -302,6 +304,20 @@ class Level:
             with contextlib.suppress(RuntimeError):  # The loop may be closed.
                 self._all_left.set()
 
+    async def outwait_clean_ups(self) -> None:
+        """While a job is unwound, lets the tasks of a race's branch clean up within the grace. A step there holds the
+        job, unless a further cancellation or the end of the run hides it.
+        """
+        if not self.may_lose or not self.job.is_cancelled or self.steps.needs_clean_up:
+            return
+        import asyncio
+
+        if tasks := [task for task in self._branches - {asyncio.current_task()} if is_in_clean_up(task)]:
+            ended = asyncio.ensure_future(asyncio.wait(tasks, timeout=self.steps.fail()))
+            while not ended.done():
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.shield(ended)
+
     def cancel_steps(self) -> None:
         spares_clean_up = self.spares_attempts and self.outermost.is_last
         for task in self._tasks:
@@ -468,18 +484,32 @@ def note_effect(what: str) -> None:
 def admit_request() -> None:
     """Precedes a start, a signal or a call. While Quark unwinds the running job, only its clean-up may make those."""
     view = _job_view()
-    if view is None or view.job.actor_id is None or not view.job.is_cancelled:
+    if view is None:
+        return
+    is_left_over = view.level is not None and view.level.is_unwound and is_running_clean_up()
+    if not is_left_over and (view.job.actor_id is None or not view.job.is_cancelled):
         return
     import asyncio
 
+    if is_left_over:
+        raise asyncio.CancelledError("the job will resume, and come to this clean-up again")
     level: Optional[Level] = running_step.get()
     cleans_up = level is not None and level.cleans_up or is_running_clean_up()
     if level is not None and not cleans_up:
         raise asyncio.CancelledError("the step was told to stop")
+    if level is not None and level.may_lose:
+        level.steps.hold_for_clean_up(encodable(skipped_in_race(line_of_program())))
     try:
         view.job.steps().admit_request(cleans_up)
     except CallCancelledError as error:
         raise asyncio.CancelledError(error.message) from None
+
+
+def skipped_in_race(line: str) -> str:
+    return (
+        f"the clean-up at {line} would be skipped if its branch loses the race; give the earlier step a "
+        "compensation with .undo, or put the `try` or `with` around the race"
+    )
 
 
 def hold_at_once(steps: _quark.Steps, reason: str) -> NoReturn:

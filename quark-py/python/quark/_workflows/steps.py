@@ -51,6 +51,7 @@ from .step_levels import (
     effect_so_far,
     last_in_branch,
     line_of_program,
+    skipped_in_race,
 )
 from .step_options import Limit, Undo
 from .step_work import (
@@ -379,10 +380,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         if level.may_lose and not (level.is_race or level.steps.needs_clean_up):
             # It may lose while its job is suspended, and then its code does not run again.
             if (line := line_of_clean_up_ahead(task, level.task)) is not None:
-                raise Misfit(
-                    f"the clean-up at {line} would be skipped if its branch loses the race; give the earlier step a "
-                    "compensation with .undo, or put the `try` around the race"
-                )
+                raise Misfit(skipped_in_race(line))
         if self._annotation is EMPTY:
             self._annotation = self._declared()
         self._results = results_of(type(level.actor), self._annotation)
@@ -581,6 +579,7 @@ class Step(_Entry[_Result], OneStep):
                 with contextlib.suppress(asyncio.CancelledError):
                     if not await self._ends_in_time(attempt, level):
                         break
+            await level.outwait_clean_ups()
             attempt.cancel()
             # What runs to its end nevertheless must not do so again, however often the job's own code cancels it.
             while not attempt.done():
