@@ -344,33 +344,8 @@ def blocks_in_with() -> None:
         quark.until("confirmed").blocking()
 
 
-async def close_and_release() -> None:
-    await asyncio.sleep(0.05)
-    await release()
-
-
-async def closes_first() -> None:
-    await with_lock(lambda: quark.until("confirmed"), close_and_release)
-
-
-async def closes_in_a_step() -> None:
-    await quark.step("inner", closes_first)
-
-
-async def closes_in_a_gather() -> None:
-    await asyncio.gather(closes_first(), quark.until("other"))
-
-
-async def closes_in_a_group() -> None:
-    async with asyncio.TaskGroup() as group:
-        group.create_task(closes_first())
-
-
-CLOSING = [closes_first, closes_in_a_step, closes_in_a_gather, *[closes_in_a_group] * hasattr(asyncio, "TaskGroup")]
-
-
-@pytest.mark.parametrize("card", [waits_in_with, waits_before_a_helper, blocks_in_with, *CLOSING])
-async def test_a_branch_of_a_race_with_a_hidden_clean_up_holds_its_job_in_place_of_a_suspension(cluster, card):
+@pytest.mark.parametrize("card", [waits_in_with, waits_before_a_helper, blocks_in_with])
+async def test_a_loser_with_a_step_in_its_clean_up_fails_its_job_after_a_suspension_too(cluster, card):
     @quark.task
     async def collect() -> None:
         await quark.race("pay", quark.step("card", card), quark.sleep("deadline", DAY))
@@ -378,8 +353,8 @@ async def test_a_branch_of_a_race_with_a_hidden_clean_up_holds_its_job_in_place_
     async with cluster.silo("a", tasks=[collect]):
         job = await collect.astart()
         await cluster.advance(days=2)
-        reason = await reason_of_hold(job)
-    assert "'release'" in reason and "compensation" in reason
+        with pytest.raises(quark.JobFailed, match="'release'.*compensation"):
+            await job.result(LIMIT)
 
 
 class Seat(quark.Actor[int]):
@@ -395,18 +370,100 @@ async def free_seat() -> None:
 REQUESTS = {"call": lambda: quark.ref(Seat, "1").free(), "start": lambda: free_seat.astart()}
 
 
-@pytest.mark.parametrize("kind", REQUESTS)
-async def test_so_does_a_clean_up_by_a_call_or_a_start(cluster, kind):
+async def calls_in_finally() -> None:
+    await with_lock(lambda: quark.until("confirmed"), REQUESTS["call"])
+
+
+async def starts_in_finally() -> None:
+    await effect("lock")
+    try:
+        await quark.until("confirmed")
+    finally:
+        await free_seat.astart()
+
+
+def starts_on_a_thread() -> None:
+    effect("lock").blocking()
+    try:
+        quark.until("confirmed").blocking()
+    finally:
+        free_seat.start()
+
+
+async def closes_first() -> None:
+    async def clean_up() -> None:
+        await asyncio.sleep(0.05)
+        await free_seat.astart()
+
+    await with_lock(lambda: quark.until("confirmed"), clean_up)
+
+
+async def has_slept() -> None:
+    await quark.sleep("first", 60)
+    await starts_in_finally()
+
+
+async def closes_in_a_step() -> None:
+    await quark.step("inner", closes_first)
+
+
+async def closes_in_a_gather() -> None:
+    await asyncio.gather(closes_first(), quark.until("other"))
+
+
+async def closes_in_a_race() -> None:
+    await quark.race("inner", quark.step("seat", closes_first), quark.until("other"))
+
+
+async def closes_in_a_group() -> None:
+    async with asyncio.TaskGroup() as group:
+        group.create_task(closes_first())
+
+
+LOSERS = [calls_in_finally, starts_in_finally, starts_on_a_thread, has_slept]
+LOSERS += [closes_first, closes_in_a_step, closes_in_a_gather, closes_in_a_race]
+LOSERS += [closes_in_a_group] * hasattr(asyncio, "TaskGroup")
+
+
+@pytest.mark.parametrize("winner", ["transfer", "deadline"])
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("card", LOSERS)
+async def test_a_branch_that_loses_while_its_job_is_suspended_cleans_up_once(card, restarts, winner):
+    @quark.task
+    async def collect() -> str:
+        branches = quark.step("card", card), quark.until("transfer"), quark.sleep("deadline", DAY)
+        return (await quark.race("pay", *branches)).name
+
+    async with Cluster(restart_jobs=restarts) as cluster:
+        async with cluster.silo("a", tasks=[collect, free_seat], actors=[Seat]):
+            job = await collect.astart()
+            await cluster.advance(hours=1)
+            assert (await job.status(), effects) == ("waiting", ["lock"])
+            await (job.signal("transfer") if winner == "transfer" else cluster.advance(days=1))
+            assert await job.result(LIMIT) == winner
+            await cluster.settle()
+    assert effects == ["lock", "free"]
+
+
+async def test_a_loser_on_its_way_back_passes_no_further_wait(cluster):
+    async def card() -> None:
+        await quark.sleep("first", 60)
+        await effect("lock")
+        await quark.sleep("second", DAY)
+        effects.append("passed")
+
     @quark.task
     async def collect() -> None:
-        card = quark.step("card", with_lock, lambda: quark.until("confirmed"), REQUESTS[kind])
-        await quark.race("pay", card, quark.sleep("deadline", DAY))
+        await quark.race("pay", quark.step("card", card), quark.until("transfer"))
 
-    async with cluster.silo("a", tasks=[collect, free_seat], actors=[Seat]):
+    async with cluster.silo("a", tasks=[collect]):
         job = await collect.astart()
-        await cluster.advance(days=2)
-        reason = await reason_of_hold(job)
-    assert __file__ in reason and "compensation" in reason
+        await cluster.advance(hours=1)
+    await job.signal("transfer")
+    await cluster.advance(days=2)
+    async with cluster.silo("b", tasks=[collect]):
+        await job.result(LIMIT)
+    assert effects == ["lock"]
 
 
 @pytest.mark.parametrize("kind", REQUESTS)
@@ -439,31 +496,9 @@ async def test_a_clean_up_that_outlasts_the_suspension_of_its_job_asks_nothing_o
     assert effects == ["lock", "free"]
 
 
-async def test_a_stop_holds_the_job_of_such_a_branch_until_a_fix_is_deployed(cluster):
-    def collect_with(card):
-        @quark.task(name="collect")
-        async def collect() -> str:
-            return (await quark.race("pay", quark.step("card", card), quark.until("transfer"))).name
-
-        return collect
-
-    async def fixed() -> None:
-        await effect("lock")
-        await quark.until("confirmed")
-
-    old = collect_with(waits_before_a_helper)
-    async with cluster.silo("a", tasks=[old]):
-        job = await old.astart()
-        await eventually(is_locked)
-    assert "'release'" in await reason_of_hold(job)
-    async with cluster.silo("b", tasks=[collect_with(fixed)]):
-        await job.signal("confirmed")
-        assert await job.result(LIMIT) == "card"
-
-
 @pytest.mark.parametrize("has_rested", [False, True])
 @pytest.mark.parametrize("card", [waits_in_with, waits_before_a_helper, blocks_in_with])
-async def test_such_a_branch_cleans_up_when_its_job_is_cancelled(cluster, card, has_rested):
+async def test_a_branch_of_a_race_cleans_up_when_its_job_is_cancelled(cluster, card, has_rested):
     @quark.task
     async def collect() -> None:
         await quark.race("pay", quark.step("card", card), quark.until("transfer"))

@@ -230,6 +230,7 @@ impl Step {
         let is_lost = this.is_outlived() && !journal.entries(|all| all.is_unsettled(&this.path));
         let is_needless = this.is_only_promised.load(Ordering::Relaxed) && journal.verdict().is_some();
         let is_beaten = !this.is_clear()
+            && !this.leads_back(&this.path)
             && (this.is_only_promised.load(Ordering::Relaxed) || !this.leads_to_owed_attempt());
         let is_stopped = is_needless
             || is_beaten

@@ -18,7 +18,7 @@ use crate::engine::limits::keeper;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
-use crate::rules::runs::{Event, Halt, JobRun, recall};
+use crate::rules::runs::{Halt, JobRun, recall};
 use crate::rules::workflows::{Activity, Journal, Level, StepPath, Witness};
 use crate::values::letter::{Letter, OutgoingMessage};
 
@@ -211,13 +211,6 @@ impl Steps {
     #[doc(hidden)]
     pub fn fail_for_result(&self, reason: String) -> BoxFuture<'static, Error> {
         self.halt(Halt::Result(reason))
-    }
-
-    /// Holds a job that is being unwound and would resume, because a branch that may lose its race has come to a step of its clean-up.
-    /// Not a stable interface.
-    #[doc(hidden)]
-    pub fn hold_for_clean_up(&self, reason: String) {
-        self.job().report(Event::SkipsCleanUp(reason));
     }
 
     fn halt(&self, halt: Halt) -> BoxFuture<'static, Error> {

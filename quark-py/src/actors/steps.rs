@@ -151,11 +151,6 @@ impl Steps {
         run(py, bridge, async { Err(failed.await) })
     }
 
-    /// Holds a job that is being unwound, and would resume.
-    fn hold_for_clean_up(&self, reason: String) {
-        self.0.hold_for_clean_up(reason);
-    }
-
     /// Returns the context for the code of this attempt.
     fn scope(&self, request: Py<Request>) -> Scope {
         Scope::of_step(self.0.asker(), request)

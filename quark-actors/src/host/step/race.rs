@@ -246,9 +246,17 @@ impl Shared {
         .await
     }
 
+    /// Returns true while the run has yet to come to stored steps within this step of a race. A decision excuses those of the losers.
+    pub(super) fn leads_back(&self, within: &StepPath) -> bool {
+        self.in_race.is_some() && self.journal().ahead(|step| within.contains(step)).is_some()
+    }
+
     /// Waits until the races around the step let it do something new. A loser waits until its branch is closed.
     pub(super) async fn check_races(&self) -> Result<()> {
-        if self.outwait_rivals().await? == Standing::Lost && !self.leads_to_owed_attempt() {
+        if !self.leads_back(&self.path)
+            && self.outwait_rivals().await? == Standing::Lost
+            && !self.leads_to_owed_attempt()
+        {
             return self.halt().await;
         }
         Ok(())
@@ -259,7 +267,7 @@ impl Shared {
         if self.is_branch() {
             return Ok(());
         }
-        self.journal().outwait_replay().await;
+        self.journal().outwait_replay(&StepPath::default()).await;
         self.check_races().await
     }
 
@@ -281,6 +289,8 @@ impl Shared {
     async fn win(&self) -> Result<()> {
         let (journal, store, job) = (self.journal(), self.steps.store(), self.job().stored_job());
         let mut has_read_news = false;
+        // The other branches return to where they were, so that they clean up as if the job had never been left.
+        journal.outwait_replay(&self.path.outer()).await;
         while !self.has_won() {
             if self.outwait_rivals().await? == Standing::Lost || journal.verdict().is_some() {
                 return self.halt().await;

@@ -139,8 +139,6 @@ pub(crate) enum Event {
     },
     /// The method is about to end, and that does not count.
     Halted(Halt),
-    /// While a job is unwound, a branch that may lose its race comes to a step of its clean-up. No replay enters a loser.
-    SkipsCleanUp(String),
     /// The method is about to fail before its stored steps. That may pass, so it is retried, but the job is not given up for it.
     FailsInPast(String),
     /// Its method then ends with the stored error of a step, which has had to wait for the job's other threads.
@@ -432,11 +430,6 @@ impl Run {
             (state @ (Queued | Running | Committing { has_succeeded: false }), Event::Halted(halt)) => {
                 self.halt.get_or_insert(halt);
                 state
-            }
-            (Stopping, Event::SkipsCleanUp(reason)) if !matches!(self.decided, Some(Ending::GivenUp(_))) => {
-                (self.decided, self.history.watched) = (None, None);
-                self.halt.get_or_insert(Halt::Journal(reason));
-                Stopping
             }
             (Recording(Ending::Held), Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
             (Running, Event::Revoked(error)) => {

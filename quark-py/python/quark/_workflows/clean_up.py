@@ -6,7 +6,6 @@ An exception alone would not tell. A replay, or a thread that nothing interrupts
 import ast
 import functools
 import linecache
-import re
 import sys
 from collections.abc import Iterable, Iterator
 from types import FrameType
@@ -21,7 +20,6 @@ if TYPE_CHECKING:
 #: The modules that call the code of a job or of a step.
 _CALLERS = ("quark._host.", "quark._workflows.step_work.", "asyncio.events.")
 _PLUMBING = ("quark.", "asyncio.", "contextlib.", "threading.", "concurrent.", "anyio.")
-_ASKS_QUARK = re.compile(r"(quark\.)?step|quark\.(start|enqueue)|.*\.astart")
 
 
 class _Block(NamedTuple):
@@ -30,7 +28,7 @@ class _Block(NamedTuple):
     of_try: int
     first: int
     last: int
-    asks_quark: bool
+    has_step: bool
 
 
 def handles_cancellation() -> bool:
@@ -63,15 +61,8 @@ def is_cleaning_up(task: "asyncio.Task[Any]") -> bool:
     return any(_has_clean_up(frames_of(one)) for one in tasks_around(task))
 
 
-def is_in_clean_up(task: "asyncio.Task[Any]") -> bool:
-    """The same without the tasks that await it."""
-    from .._fence.waiting_tasks import frames_of
-
-    return _has_clean_up(frames_of(task))
-
-
 def line_of_clean_up_ahead(task: "Optional[asyncio.Task[Any]]", last_task: Optional[int]) -> Optional[str]:
-    """Returns where a step or a start is written in the clean-up of a ``try`` that the running code is within."""
+    """Returns where a step is written in the clean-up of a ``try`` that the running code is within."""
     frames = list(_own_frames())
     if task is not None:
         from .._fence.waiting_tasks import frames_of, tasks_around
@@ -79,7 +70,7 @@ def line_of_clean_up_ahead(task: "Optional[asyncio.Task[Any]]", last_task: Optio
         frames += (frame for one in tasks_around(task, last_task) for frame in frames_of(one))
     for frame in frames:
         for block in _blocks_of(frame):
-            if block.asks_quark and block.of_try <= frame.f_lineno < block.first:
+            if block.has_step and block.of_try <= frame.f_lineno < block.first:
                 return f"{frame.f_code.co_filename}:{block.first}"
     return None
 
@@ -119,7 +110,7 @@ def _blocks_in(file: str) -> list[_Block]:
     except (SyntaxError, ValueError):
         return []
     return [
-        _Block(node.lineno, body[0].lineno, body[-1].end_lineno or 0, _asks_quark(body))
+        _Block(node.lineno, body[0].lineno, body[-1].end_lineno or 0, _has_step(body))
         for node in cast("list[ast.Try]", nodes)
         if hasattr(node, "finalbody")
         for body in (node.finalbody, *(one.body for one in node.handlers if _names_cancellation(one)))
@@ -131,6 +122,6 @@ def _names_cancellation(handler: ast.ExceptHandler) -> bool:
     return handler.type is not None and "CancelledError" in ast.dump(handler.type)
 
 
-def _asks_quark(body: list[ast.stmt]) -> bool:
+def _has_step(body: list[ast.stmt]) -> bool:
     calls = (node for statement in body for node in ast.walk(statement) if isinstance(node, ast.Call))
-    return any(_ASKS_QUARK.fullmatch(ast.unparse(call.func)) for call in calls)
+    return any(ast.unparse(call.func) in ("quark.step", "step") for call in calls)

@@ -15,8 +15,8 @@ from .._fence.cancellation import is_about_to_be_cancelled
 from .._runtime.errors import CallCancelledError
 from .._runtime.owner import direct_call, running, running_step
 from .._runtime.process import has_running_loop
-from .._runtime.requests import current, encodable
-from .clean_up import is_cleaning_up, is_in_clean_up, is_running_clean_up
+from .._runtime.requests import current
+from .clean_up import is_cleaning_up, is_running_clean_up
 from .unawaited import Unawaited
 
 if TYPE_CHECKING:
@@ -120,6 +120,8 @@ class Level:
         self.is_race = False
         #: It is a branch of a race, or within one.
         self.may_lose: bool = outer is not None and (outer.is_race or outer.may_lose)
+        #: The tasks whose steps or waits have raised, because that branch has lost.
+        self.told_of_loss: tuple[asyncio.Task[Any], ...] = ()
         self._is_finishing = False
         self._spares_attempts = False
         #: Its code has ended with an error, or was interrupted.
@@ -304,15 +306,16 @@ class Level:
             with contextlib.suppress(RuntimeError):  # The loop may be closed.
                 self._all_left.set()
 
-    async def outwait_clean_ups(self) -> None:
-        """While a job is unwound, lets the tasks of a race's branch clean up within the grace. A step there holds the
-        job, unless a further cancellation or the end of the run hides it.
+    async def outwait_loser(self) -> None:
+        """After the loss of a race, lets the other tasks end within the grace whose steps or waits raise for that. A
+        second cancellation would cut off their clean-up.
         """
-        if not self.may_lose or not self.job.is_cancelled or self.steps.needs_clean_up:
+        if not (self.may_lose and self.has_lost):
             return
         import asyncio
 
-        if tasks := [task for task in self._branches - {asyncio.current_task()} if is_in_clean_up(task)]:
+        told = {*self.told_of_loss, *self.waits} - {asyncio.current_task()}
+        if tasks := [task for task in told if not task.done()]:
             ended = asyncio.ensure_future(asyncio.wait(tasks, timeout=self.steps.fail()))
             while not ended.done():
                 with contextlib.suppress(asyncio.CancelledError):
@@ -497,19 +500,10 @@ def admit_request() -> None:
     cleans_up = level is not None and level.cleans_up or is_running_clean_up()
     if level is not None and not cleans_up:
         raise asyncio.CancelledError("the step was told to stop")
-    if level is not None and level.may_lose:
-        level.steps.hold_for_clean_up(encodable(skipped_in_race(line_of_program())))
     try:
         view.job.steps().admit_request(cleans_up)
     except CallCancelledError as error:
         raise asyncio.CancelledError(error.message) from None
-
-
-def skipped_in_race(line: str) -> str:
-    return (
-        f"the clean-up at {line} would be skipped if its branch loses the race; give the earlier step a "
-        "compensation with .undo, or put the `try` or `with` around the race"
-    )
 
 
 def hold_at_once(steps: _quark.Steps, reason: str) -> NoReturn:

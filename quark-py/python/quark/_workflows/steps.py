@@ -51,7 +51,6 @@ from .step_levels import (
     effect_so_far,
     last_in_branch,
     line_of_program,
-    skipped_in_race,
 )
 from .step_options import Limit, Undo
 from .step_work import (
@@ -251,13 +250,9 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         return self._cleans_up_branch and self._level.outermost.is_last and not self._level.has_ended_step
 
     def _note_skip(self) -> Optional[str]:
-        """Follows its cancellation. Returns why the job must fail. No replay enters a loser, so no hold would do."""
+        """Follows its cancellation. Returns why the job must fail. Once its race is decided, no replay enters a loser."""
         level = self._level
-        if not self._cleans_up_branch:
-            return None
-        if level.job.is_cancelled:
-            if level.may_lose:
-                level.steps.hold_for_clean_up(requests.encodable(_skipped(self._plan.name, "that loses its race")))
+        if not self._cleans_up_branch or level.job.is_cancelled:
             return None
         level.note_skipped_clean_up(self._plan.name)
         return _skipped(self._plan.name, "that has lost its race") if level.has_lost else None
@@ -328,6 +323,8 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         except Misfit as misfit:
             reason, ends_job = str(misfit), isinstance(misfit, NewMisfit)
         except (CallCancelledError, asyncio.CancelledError) as error:
+            if self._level.has_lost:
+                self._level.told_of_loss += (task,)
             if (problem := self._note_skip()) is None:
                 if isinstance(error, CallCancelledError):
                     raise _cancellation(error) from None
@@ -378,9 +375,12 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         level = self._level = current_level(f"the step {self._plan.name!r}")
         level.check_awaited(is_over=False)
         if level.may_lose and not (level.is_race or level.steps.needs_clean_up):
-            # It may lose while its job is suspended, and then its code does not run again.
+            # Otherwise the job would fail only on the day on which the branch loses.
             if (line := line_of_clean_up_ahead(task, level.task)) is not None:
-                raise Misfit(skipped_in_race(line))
+                raise Misfit(
+                    f"the step in the clean-up at {line} cannot run if its branch loses the race; give the earlier "
+                    "step a compensation with .undo, or put the `try` around the race"
+                )
         if self._annotation is EMPTY:
             self._annotation = self._declared()
         self._results = results_of(type(level.actor), self._annotation)
@@ -579,7 +579,7 @@ class Step(_Entry[_Result], OneStep):
                 with contextlib.suppress(asyncio.CancelledError):
                     if not await self._ends_in_time(attempt, level):
                         break
-            await level.outwait_clean_ups()
+            await level.outwait_loser()
             attempt.cancel()
             # What runs to its end nevertheless must not do so again, however often the job's own code cancels it.
             while not attempt.done():

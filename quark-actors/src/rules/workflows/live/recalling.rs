@@ -42,7 +42,9 @@ impl Journal {
         }
         // With a verdict, a run must still get to its steps with an undo, and to the end of its clean-up.
         let may_stop = !verdict.is_given() || clean_up.phase == Phase::Replaying && entries.is_settled();
-        let past = open.past_within(level.step(), entries).filter(|_| is_strict && may_stop);
+        // The loser of a race cleans up wherever it was stopped.
+        let has_past = is_strict && may_stop && !entries.has_lost(&path);
+        let past = open.past_within(level.step(), entries).filter(|_| has_past);
         // A step that has begun is beside the request, although its level may not have arrived at it yet.
         let newest = past.and_then(|past| past.newest().cloned());
         if let Some(newest) = newest.filter(|step| !open.has(step) && entries.follows_recorded_requests(step))

@@ -285,11 +285,11 @@ impl Journal {
         inner.way.skipped().take(MAX_SKIPPED).map(|path| inner.entries.marked(path, Mark::Skipped)).collect()
     }
 
-    /// Waits until the run has come to its stored steps, or has stopped doing so. A wait that ends before could win a race against a
-    /// branch that had come further than it has now.
-    pub(crate) async fn outwait_replay(&self) {
+    /// Waits until the run has come to the stored steps within this one, or has stopped doing so. A wait that ends before could win a
+    /// race against a branch that had come further than it has now.
+    pub(crate) async fn outwait_replay(&self, outer: &StepPath) {
         while !self.is_leaving()
-            && self.ahead(|_| true).is_some()
+            && self.ahead(|step| outer.contains(step)).is_some()
             && self.lock().way.is_replaying(Instant::now())
         {
             sleep(LOOK).await;
