@@ -62,6 +62,22 @@ async def a_loser_is_undone_once_and_passes_no_wait_after_a_kill(stage):
 
 
 @scenario()
+async def a_branch_is_replayed_up_to_its_wait_before_it_loses(stage):
+    script = f"@race=r={stage.runs},@signal=approved=3600000,@step=pay={stage.runs} {stage.outcomes}"
+    job = await quark.start(stage.client.actor("Probe", "ann").work, script)
+    await stores(job, "r/work/approved")
+    await stage.stop("a")
+    admin = Admin(stage.url, stage.cluster)
+    assert stage.runs.take() == "1"
+    await asyncio.to_thread(admin.pause, job.id)
+    await stage.start("b")
+    await job.signal("event", 7)
+    await asyncio.to_thread(admin.resume, job.id)
+    await stage.outcomes.are("7")
+    assert stage.runs.take() == "1"
+
+
+@scenario()
 async def a_running_loser_begins_no_further_step(stage):
     script = f"@race=r={stage.runs},{stage.gate},@step=pay={stage.runs} {stage.outcomes}"
     job = await quark.start(stage.client.actor("Probe", "ann").work, script)
