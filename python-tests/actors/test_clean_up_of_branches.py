@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import threading
 
 import pytest
@@ -390,12 +391,13 @@ def starts_on_a_thread() -> None:
         free_seat.start()
 
 
-async def closes_first() -> None:
-    async def clean_up() -> None:
-        await asyncio.sleep(0.05)
-        await free_seat.astart()
+async def close_and_free() -> None:
+    await asyncio.sleep(0.05)
+    await free_seat.astart()
 
-    await with_lock(lambda: quark.until("confirmed"), clean_up)
+
+async def closes_first() -> None:
+    await with_lock(lambda: quark.until("confirmed"), close_and_free)
 
 
 async def has_slept() -> None:
@@ -420,9 +422,32 @@ async def closes_in_a_group() -> None:
         group.create_task(closes_first())
 
 
+async def closes_around_a_gather() -> None:
+    await with_lock(lambda: asyncio.gather(quark.until("confirmed"), quark.until("other")), close_and_free)
+
+
+async def closes_around_a_group() -> None:
+    async def work() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(quark.until("confirmed"))
+
+    await with_lock(work, close_and_free)
+
+
+async def releases_its_helper() -> None:
+    may_end = asyncio.Event()
+    helper = asyncio.create_task(with_lock(lambda: quark.until("confirmed"), may_end.wait))
+    try:
+        await asyncio.wait([helper])
+    finally:
+        may_end.set()
+        await close_and_free()
+
+
 LOSERS = [calls_in_finally, starts_in_finally, starts_on_a_thread, has_slept]
 LOSERS += [closes_first, closes_in_a_step, closes_in_a_gather, closes_in_a_race]
-LOSERS += [closes_in_a_group] * hasattr(asyncio, "TaskGroup")
+LOSERS += [closes_around_a_gather, releases_its_helper]
+LOSERS += [closes_in_a_group, closes_around_a_group] * hasattr(asyncio, "TaskGroup")
 
 
 @pytest.mark.parametrize("winner", ["transfer", "deadline"])
@@ -443,6 +468,51 @@ async def test_a_branch_that_loses_while_its_job_is_suspended_cleans_up_once(car
             assert await job.result(LIMIT) == winner
             await cluster.settle()
     assert effects == ["lock", "free"]
+
+
+@pytest.mark.parametrize("card", [card for card in LOSERS if card is not has_slept])
+async def test_so_does_each_of_many_that_lose_in_memory(cluster, card):
+    @quark.task
+    async def collect() -> None:
+        await quark.race("pay", quark.step("card", card), quark.until("transfer"))
+
+    async def waits(job) -> bool:
+        return any(step.name.endswith("confirmed") for step in await job.steps())
+
+    async with cluster.silo("a", tasks=[collect, free_seat], actors=[Seat]):
+        jobs = [await collect.astart() for _ in range(6)]
+        for job in jobs:
+            await eventually(functools.partial(waits, job))
+            await job.signal("transfer")
+            await job.result(LIMIT)
+        await cluster.settle()
+    assert effects.count("free") == 6
+
+
+async def swallows() -> None:
+    with contextlib.suppress(asyncio.CancelledError):
+        await quark.until("confirmed")
+    await free_seat.astart()
+
+
+def swallows_on_a_thread() -> None:
+    with contextlib.suppress(asyncio.CancelledError):
+        quark.until("confirmed").blocking()
+    free_seat.start()
+
+
+@pytest.mark.parametrize("card", [swallows, swallows_on_a_thread])
+async def test_a_loser_that_ignores_its_cancellation_starts_nothing(cluster, card):
+    @quark.task
+    async def collect() -> None:
+        await quark.race("pay", quark.step("card", card), quark.sleep("deadline", DAY))
+
+    async with cluster.silo("a", tasks=[collect, free_seat]):
+        job = await collect.astart()
+        await cluster.advance(days=2)
+        await job.result(LIMIT)
+        await cluster.settle()
+    assert effects == []
 
 
 async def test_a_loser_on_its_way_back_passes_no_further_wait(cluster):

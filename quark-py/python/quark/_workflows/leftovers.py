@@ -60,7 +60,8 @@ async def unwind(job: "Job", level: Optional[Level], error: BaseException) -> No
     finally:
         if level is not None:
             await level.finish(False, spares_attempts=is_failure)
-            await level.outwait_loser()
+    if level is not None and level.has_lost and (tasks := level.branches_in_clean_up()):
+        await _end(tasks, [], level.steps.fail())
     if is_failure and (tasks := _others()):
         cancelled = [task for task in tasks if not (level is not None and level.is_last and is_cleaning_up(task))]
         await _end(tasks, cancelled, (job.steps() if level is None else level.steps).fail())

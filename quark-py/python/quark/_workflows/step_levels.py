@@ -120,8 +120,8 @@ class Level:
         self.is_race = False
         #: It is a branch of a race, or within one.
         self.may_lose: bool = outer is not None and (outer.is_race or outer.may_lose)
-        #: The tasks whose steps or waits have raised, because that branch has lost.
-        self.told_of_loss: tuple[asyncio.Task[Any], ...] = ()
+        #: One of its steps or waits has raised, because that branch has lost.
+        self.knows_of_loss = False
         self._is_finishing = False
         self._spares_attempts = False
         #: Its code has ended with an error, or was interrupted.
@@ -242,6 +242,10 @@ class Level:
         """The number of tasks that have taken steps, and have not ended."""
         return sum(not task.done() for task in self._branches)
 
+    def branches_in_clean_up(self) -> "list[asyncio.Task[Any]]":
+        """Returns those of them that clean up, without its own."""
+        return [task for task in self._branches if id(task) != self.task and is_cleaning_up(task)]
+
     def is_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks
 
@@ -305,21 +309,6 @@ class Level:
         if self._all_left is not None and not self._tasks:
             with contextlib.suppress(RuntimeError):  # The loop may be closed.
                 self._all_left.set()
-
-    async def outwait_loser(self) -> None:
-        """After the loss of a race, lets the other tasks end within the grace whose steps or waits raise for that. A
-        second cancellation would cut off their clean-up.
-        """
-        if not (self.may_lose and self.has_lost):
-            return
-        import asyncio
-
-        told = {*self.told_of_loss, *self.waits} - {asyncio.current_task()}
-        if tasks := [task for task in told if not task.done()]:
-            ended = asyncio.ensure_future(asyncio.wait(tasks, timeout=self.steps.fail()))
-            while not ended.done():
-                with contextlib.suppress(asyncio.CancelledError):
-                    await asyncio.shield(ended)
 
     def cancel_steps(self) -> None:
         spares_clean_up = self.spares_attempts and self.outermost.is_last
@@ -489,19 +478,21 @@ def admit_request() -> None:
     view = _job_view()
     if view is None:
         return
-    is_left_over = view.level is not None and view.level.is_unwound and is_running_clean_up()
-    if not is_left_over and (view.job.actor_id is None or not view.job.is_cancelled):
+    level: Optional[Level] = running_step.get()
+    is_cancelled = view.job.actor_id is not None and view.job.is_cancelled
+    is_unwound = view.level is not None and view.level.is_unwound
+    if not (is_cancelled or is_unwound or level is not None and level.knows_of_loss):
         return
     import asyncio
 
-    if is_left_over:
-        raise asyncio.CancelledError("the job will resume, and come to this clean-up again")
-    level: Optional[Level] = running_step.get()
     cleans_up = level is not None and level.cleans_up or is_running_clean_up()
-    if level is not None and not cleans_up:
+    if is_unwound and cleans_up:
+        raise asyncio.CancelledError("the job will resume, and come to this clean-up again")
+    if level is not None and not cleans_up and (is_cancelled or level.knows_of_loss):
         raise asyncio.CancelledError("the step was told to stop")
     try:
-        view.job.steps().admit_request(cleans_up)
+        if is_cancelled:
+            view.job.steps().admit_request(cleans_up)
     except CallCancelledError as error:
         raise asyncio.CancelledError(error.message) from None
 

@@ -81,6 +81,8 @@ _Other = TypeVar("_Other")
 #: A value; an error with its data, whether it is a refusal, and its advice; True after a timeout; or False for nothing.
 _Report = Any
 _RUN: tuple[str, Any] = ("run", None)
+#: The iterations of its loop for which a loser's task waits to be cancelled. Each level of steps takes a few.
+_LOOKS_FOR_CANCELLATION = 50
 
 
 @dataclasses.dataclass
@@ -252,6 +254,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
     def _note_skip(self) -> Optional[str]:
         """Follows its cancellation. Returns why the job must fail. Once its race is decided, no replay enters a loser."""
         level = self._level
+        level.knows_of_loss = level.has_lost
         if not self._cleans_up_branch or level.job.is_cancelled:
             return None
         level.note_skipped_clean_up(self._plan.name)
@@ -312,6 +315,11 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                 step.cancel()
                 self._level.unawaited.note_cancellation()
                 raise
+            except CallCancelledError:
+                # A loser's tasks are about to be cancelled too, and that would cut off the clean-up for this error.
+                for _ in range(_LOOKS_FOR_CANCELLATION if self._level.has_lost else 0):
+                    await asyncio.sleep(0.005)
+                raise
             finally:
                 self._level.leave(task)
                 step.end()
@@ -323,8 +331,6 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         except Misfit as misfit:
             reason, ends_job = str(misfit), isinstance(misfit, NewMisfit)
         except (CallCancelledError, asyncio.CancelledError) as error:
-            if self._level.has_lost:
-                self._level.told_of_loss += (task,)
             if (problem := self._note_skip()) is None:
                 if isinstance(error, CallCancelledError):
                     raise _cancellation(error) from None
@@ -579,7 +585,6 @@ class Step(_Entry[_Result], OneStep):
                 with contextlib.suppress(asyncio.CancelledError):
                     if not await self._ends_in_time(attempt, level):
                         break
-            await level.outwait_loser()
             attempt.cancel()
             # What runs to its end nevertheless must not do so again, however often the job's own code cancels it.
             while not attempt.done():
