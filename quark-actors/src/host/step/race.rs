@@ -262,6 +262,20 @@ impl Shared {
         Ok(())
     }
 
+    /// The same for a sleep that is over. A branch that is behind passes it only on its way back, or to an attempt that it owes.
+    pub(super) async fn check_races_after_sleep(&self) -> Result<()> {
+        let (journal, outer) = (self.journal(), self.path.outer());
+        if !self.is_branch() && self.leads_back(&outer) && journal.was_passed(&self.path, self.now()) {
+            return Ok(());
+        }
+        if self.outwait_rivals().await? == Standing::Lost
+            && journal.entries(|all| all.owed_within(&outer).next().is_none())
+        {
+            return self.halt().await;
+        }
+        Ok(())
+    }
+
     /// Precedes the outcome of a wait that has found its value, or whose time is over. That of a branch is its event, so it does not wait.
     pub(super) async fn outwait_others(&self) -> Result<()> {
         if self.is_branch() {

@@ -57,11 +57,7 @@ impl Shared {
         let end = self.end_of_wait(Some(end)).await?;
         self.warn_of_effects(end);
         self.wait(end.or(Some(SystemTime::UNIX_EPOCH)), None).await?;
-        let is_on_way_back = !self.is_branch() && self.leads_back(&self.path.outer());
-        if !(is_on_way_back && self.journal().was_passed(&self.path, self.now())) {
-            // A loser passes, because it may have done so before an attempt that it owes.
-            self.outwait_rivals().await?;
-        }
+        self.check_races_after_sleep().await?;
         self.go_on().await?;
         Ok(Some(Next::Done(Bytes::new())))
     }

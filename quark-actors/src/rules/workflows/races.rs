@@ -10,6 +10,7 @@
 //! 5. **A loser is *closed* once it [owes](Entries::owes_attempt) no attempt.** Its steps then end with `CANCELLED`. Until then, it does only
 //!    what leads to such an attempt.
 //! 6. **A branch that ends before the decision closes all**, because its event would never be acted on.
+//! 7. **A replay takes each branch back to its stored steps before the decision**, so that a loser cleans up as if it had never been left.
 
 #[cfg(test)]
 mod tests;

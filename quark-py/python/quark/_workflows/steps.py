@@ -252,7 +252,7 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
         return self._cleans_up_branch and self._level.outermost.is_last and not self._level.has_ended_step
 
     def _note_skip(self) -> Optional[str]:
-        """Follows its cancellation. Returns why the job must fail. Once its race is decided, no replay enters a loser."""
+        """Follows its cancellation. Returns why the job must fail, since no replay enters a decided loser."""
         level = self._level
         level.knows_of_loss = level.has_lost
         if not self._cleans_up_branch or level.job.is_cancelled:
