@@ -471,7 +471,7 @@ async def test_a_branch_that_loses_while_its_job_is_suspended_cleans_up_once(car
 
 
 @pytest.mark.parametrize("card", [card for card in LOSERS if card is not has_slept])
-async def test_so_does_each_of_many_that_lose_in_memory(cluster, card):
+async def test_a_branch_that_loses_in_memory_cleans_up_once(cluster, card):
     @quark.task
     async def collect() -> None:
         await quark.race("pay", quark.step("card", card), quark.until("transfer"))
