@@ -343,6 +343,10 @@ impl Approval {
     }
 }
 
+macro_rules! named {
+    ($($check:expr),* $(,)?) => { vec![$((stringify!($check), $check.boxed())),*] };
+}
+
 /// Starts jobs while the faults last, and checks their results.
 pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
     book.run.count(Feature::Task);
@@ -351,43 +355,50 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
     let in_either_way = through_silos.clone().or_in_store(&in_store);
     let jobs = [through_silos, in_store, in_either_way];
     let starter = Starter { book: &book, jobs, memory, admin: Admin::of(&store, Clock::default()) };
-    let mut checks = vec![
-        starter.in_line("Errand", Some("x")).boxed(),
-        starter.in_line("Errand", None).boxed(),
-        starter.in_line("Visit", Some("x")).boxed(),
-        starter.debounce(pick(&["Errand", "Visit"])).boxed(),
-        starter.approve().boxed(),
-        starter.cancel().boxed(),
-        starter.interrupt("Limited").boxed(),
-        starter.interrupt("Fragile").boxed(),
-        starter.expire().boxed(),
-        starter.hold().boxed(),
-        starter.deploy().boxed(),
-        starter.pause_job().boxed(),
-        starter.signal_in_turn().boxed(),
-        starter.relay_signals().boxed(),
-        starter.loop_beside_others().boxed(),
-        starter.race_signals().boxed(),
-        starter.merge_signals().boxed(),
-        starter.race_payments().boxed(),
-        starter.share_a_slot().boxed(),
-        starter.pass_an_offer().boxed(),
-        starter.undo().boxed(),
-        starter.gamble().boxed(),
-        starter.use_a_rare_queue().boxed(),
-        starter.schedule().boxed(),
+    let mut checks = named![
+        starter.in_line("Errand", Some("x")),
+        starter.in_line("Errand", None),
+        starter.in_line("Visit", Some("x")),
+        starter.debounce(pick(&["Errand", "Visit"])),
+        starter.approve(),
+        starter.cancel(),
+        starter.interrupt("Limited"),
+        starter.interrupt("Fragile"),
+        starter.expire(),
+        starter.hold(),
+        starter.deploy(),
+        starter.pause_job(),
+        starter.signal_in_turn(),
+        starter.relay_signals(),
+        starter.loop_beside_others(),
+        starter.race_signals(),
+        starter.merge_signals(),
+        starter.race_payments(),
+        starter.share_a_slot(),
+        starter.pass_an_offer(),
+        starter.undo(),
+        starter.gamble(),
+        starter.use_a_rare_queue(),
+        starter.schedule(),
     ];
     // With all at once, a seed would take long, and most tasks would begin after the faults.
     checks.retain(|_| fastrand::bool());
-    checks.extend([
-        starter.in_every_way().boxed(),
-        starter.transfers().boxed(),
-        starter.pause_type().boxed(),
+    checks.extend(named![
+        starter.in_every_way(),
+        starter.transfers(),
+        starter.pause_type(),
     ]);
+    let waiting = &Mutex::new(checks.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+    let checks = checks.into_iter().map(|(name, check)| {
+        check.inspect(move |_| waiting.lock().unwrap().retain(|other| *other != name))
+    });
     let problem = match timeout(crate::LIMIT, try_join_all(checks)).await {
         Ok(Ok(_)) => return,
         Ok(Err(problem)) => problem,
-        Err(_) => format!("a caller still waits; open: {:?}", starter.open().await),
+        Err(_) => {
+            let open = starter.open().await;
+            format!("{:?} still wait; open: {open:?}", waiting.lock().unwrap())
+        }
     };
     book.run.fail("each task that was started ends with its result", problem);
 }
