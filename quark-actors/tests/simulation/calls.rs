@@ -39,6 +39,10 @@ pub(crate) async fn random(run: Arc<Run>, caller: Caller, from: Option<SiloId>) 
     let (actor, limit) = (fastrand::usize(..plan.actors), millis(pick(&[20, 500, 5_000, 5_000, 5_000])));
     if plan.has(Feature::Thread) && one_in(5) {
         Threads::start_job(&run, &caller, actor).await;
+        // Nobody waits for the callers of a silo that has ended, so one could go on after the run has come to rest.
+        if run.is_winding_down() && from.is_some_and(|silo| run.ask(|model| model.silo(silo).is_gone)) {
+            return;
+        }
     }
     if plan.has(Feature::Job) && plan.has(Feature::Handle) && one_in(6) {
         return start_job(&run, &caller, from, actor, limit).await;

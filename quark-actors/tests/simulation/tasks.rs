@@ -59,6 +59,8 @@ pub(crate) const TYPES: [&str; 14] = [
 ];
 /// The most by which a silo is wrong about the store's time.
 const TOLERANCE: Duration = millis(50);
+/// The time after which a caller asks whether the faults have left an excuse for what it still misses.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A job without steps, or the function of a step.
 struct Piece {
@@ -383,15 +385,11 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
     ];
     // With all at once, a seed would take long, and most tasks would begin after the faults.
     checks.retain(|_| fastrand::bool());
-    checks.extend(named![
-        starter.in_every_way(),
-        starter.transfers(),
-        starter.pause_type(),
-    ]);
+    checks.extend(named![starter.in_every_way(), starter.transfers(), starter.pause_type(),]);
     let waiting = &Mutex::new(checks.iter().map(|(name, _)| *name).collect::<Vec<_>>());
-    let checks = checks.into_iter().map(|(name, check)| {
-        check.inspect(move |_| waiting.lock().unwrap().retain(|other| *other != name))
-    });
+    let checks = checks
+        .into_iter()
+        .map(|(name, check)| check.inspect(move |_| waiting.lock().unwrap().retain(|other| *other != name)));
     let problem = match timeout(crate::LIMIT, try_join_all(checks)).await {
         Ok(Ok(_)) => return,
         Ok(Err(problem)) => problem,

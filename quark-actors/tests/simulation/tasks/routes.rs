@@ -1,11 +1,11 @@
 //! Tasks with queues and fairness keys, and workers that take only some queues.
 
-use quark_actors::SiloBuilder;
 use quark_actors::jobs::JobError;
 use quark_actors::messages::Letter;
+use quark_actors::{ErrorKind, SiloBuilder};
 use tokio::time::sleep;
 
-use super::{Book, Starter};
+use super::{Book, PATIENCE, Starter};
 use crate::event::SiloId;
 use crate::invoices::insist;
 use crate::plan::{millis, pick, up_to};
@@ -44,7 +44,16 @@ impl Starter<'_> {
         let job = self.start(on_any_route(Letter::task("Errand", (piece,))).queue(RARE)).await?;
         sleep(up_to(millis(4_000))).await;
         insist(|| job.cancel()).await.map_err(|error| format!("cancel: {error}"))?;
-        let result = job.result::<usize>(None).await;
+        let result = loop {
+            match job.result::<usize>(Some(PATIENCE)).await {
+                Err(error) if error.kind() == ErrorKind::Timeout => {}
+                result => break result,
+            }
+            // docs/reference/jobs.md: "A job that has begun once ends only on a worker that takes its queue".
+            if !self.has_rare_worker() && job.info().await.is_ok_and(|info| info.began.is_some()) {
+                break Ok(piece);
+            }
+        };
         if !matches!(result.as_ref().map_err(JobError::of), Ok(_) | Err(Some(JobError::Cancelled))) {
             return Err(format!("a job of the rare queue has ended with {result:?}"));
         }
@@ -53,5 +62,11 @@ impl Starter<'_> {
             Some(run) => Err(format!("a worker has taken a job of another queue: {run:?}")),
             None => Ok(()),
         }
+    }
+
+    fn has_rare_worker(&self) -> bool {
+        let (slots, with_queues) = (self.book.slots.lock().unwrap(), self.book.with_queues.lock().unwrap());
+        let lives = |silo| !self.book.run.ask(|model| model.silo(silo).is_gone);
+        slots.keys().any(|silo| !with_queues.contains(silo) && lives(*silo))
     }
 }

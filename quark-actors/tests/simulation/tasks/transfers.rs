@@ -5,10 +5,11 @@ use quark_actors::steps::{self, call_step};
 use quark_actors::tasks::Task;
 use quark_actors::{ActorRef, Beside, Refusal, Result, Turn, actor};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{Starter, policy};
+use super::{PATIENCE, Starter, policy};
 use crate::invoices::insist;
+use crate::model::Model;
 use crate::plan::{Situation, millis, pick, up_to};
 
 /// A transfer to this purse is refused after its first step.
@@ -24,7 +25,7 @@ impl Purse {
     }
 
     async fn amounts(&self, amounts: &mut Turn<Vec<i64>>) -> Vec<i64> {
-        amounts.to_vec()
+        amounts.iter().copied().filter(|amount| *amount != 0).collect()
     }
 }
 
@@ -77,11 +78,16 @@ impl Starter<'_> {
     /// Waits until a purse has at least so many, because a compensation follows the end of its job.
     async fn amounts(&self, purse: &'static str, least: usize) -> Result<Vec<i64>, String> {
         let purse = ActorRef::new(self.book.run.client(), "Purse", purse);
+        let stale_from = Instant::now() + PATIENCE;
         loop {
             let booked = insist(|| purse.call::<Vec<i64>>("amounts", ())).await;
             let booked = booked.map_err(|error| format!("amounts: {error}"))?;
             if booked.len() >= least {
                 return Ok(booked);
+            }
+            // docs/reference/guarantees.md, of two silos that run one actor: "Reads may return stale state". A change reloads it.
+            if Instant::now() > stale_from && self.book.run.ask(Model::is_split) {
+                drop(purse.call::<()>("book", (0,)).await);
             }
             sleep(millis(500)).await;
         }
