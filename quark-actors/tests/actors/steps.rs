@@ -1,7 +1,7 @@
 //! Steps and waits, as Rust jobs use them. The simulation puts them under faults.
 
 use std::sync::{Arc, Barrier, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quark_actors::host::Options;
 use quark_actors::jobs::{self, JobError, JobStatus, Jobs};
@@ -9,7 +9,9 @@ use quark_actors::messages::{self, Addressee as _, Retry};
 use quark_actors::steps::{
     Limit, StepFailed, call_step, child_step, current_step, race, sleep, step, turn_step, until,
 };
-use quark_actors::storage::{MemoryStore, PARTITIONS, Store};
+use quark_actors::storage::commit::{Commit, CommitStore as _, RowChange};
+use quark_actors::storage::jobs::{JobChange, JobStore as _};
+use quark_actors::storage::{ActorKey, MemoryStore, PARTITIONS, Store};
 use quark_actors::{Beside, Clock, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -309,6 +311,23 @@ async fn a_job_gives_its_result_or_undoes_its_steps() {
     world.pass(&silo, 2 * DAY).await;
     assert_eq!(JobError::of(&late.result::<u32>(None).await.unwrap_err()), Some(JobError::Cancelled));
     assert_eq!(Order::at(&silo, "stock").read().await.unwrap().story, ["returned 4", "refunded 1"]);
+}
+
+#[tokio::test]
+async fn a_row_notes_the_undos_again_that_the_claim_of_an_outdated_read_has_overwritten() {
+    let world = World::new(Clock::for_tests());
+    let silo = world.silo("a").await;
+    let row = async |id| world.store.load_job(ActorKey::new("Order", id), None).await.unwrap().unwrap().row;
+    jobs::start(&silo, Order::to("with").buy(1)).await.unwrap();
+    jobs::start(&silo, Order::to("without").race()).await.unwrap();
+    world.pass(&silo, DAY / 2).await;
+    let (id, state) = (row("with").await.id, row("without").await.state);
+    let rows = vec![RowChange::job(&id, JobChange::Update { state, result: None })];
+    let commit = Commit { actor: id.actor().clone(), record: None, conditions: Vec::new(), rows };
+    world.store.commit(vec![commit], SystemTime::now() + 7 * DAY).await;
+    assert!(!row("with").await.state.has_undos);
+    world.pass(&silo, DAY).await;
+    assert!(row("with").await.state.has_undos);
 }
 
 #[tokio::test]

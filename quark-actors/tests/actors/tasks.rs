@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_actors::host::Options;
-use quark_actors::messages::{Letter, Retry};
+use quark_actors::messages::{self, Letter, Retry};
 use quark_actors::storage::{MemoryStore, Store};
 use quark_actors::tasks::{Task, WithTasks as _};
 use quark_actors::{Beside, Blob, Clock, Result, Silo, SiloBuilder, jobs, steps};
@@ -45,6 +45,44 @@ async fn a_task_that_has_just_begun_to_wait_looks_for_its_signal_in_a_store_with
     assert_eq!(job.steps().await.unwrap().len(), 1);
     jobs::Jobs::in_store(&store).job(job.id().clone()).signal("go", true).await.unwrap();
     assert_eq!(job.result(Some(Duration::from_millis(200))).await, Ok(Some(true)));
+}
+
+#[tokio::test]
+async fn a_wait_that_a_rollback_has_brought_back_gets_a_signal_that_no_worker_has_seen_in_time() {
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    let (clock, store) = (Clock::for_tests(), MemoryStore::new());
+    let shared: Arc<dyn Store> = Arc::new(store.clone());
+    let deploy = async |waits: bool, time: Duration| {
+        let review = move |job: Beside<()>| async move {
+            let answer = if waits { steps::signal(&job, "review", Some(5 * DAY)).await? } else { None };
+            steps::sleep(&job, "night", DAY / 2).await?;
+            steps::step(&job, "mail", || async { Ok(()) }).await?;
+            steps::sleep(&job, "cooling off", 3 * DAY).await?;
+            Ok::<Option<bool>, quark_actors::Error>(answer)
+        };
+        let options = Options { clock: clock.clone(), store: Some(shared.clone()), ..Options::default() };
+        let silo = Silo::builder("a").membership("memory://rolled-back-tasks".parse().unwrap());
+        let silo = silo
+            .tasks_with(options, 1, [Task::new("review", review).lenient().keep_jobs(30 * DAY)])
+            .start()
+            .await
+            .unwrap();
+        for time in [Duration::ZERO, time / 2, time / 2] {
+            clock.advance(time).await;
+            messages::settle(&silo, &store, &clock, Duration::from_secs(30)).await.unwrap();
+        }
+        silo.stop(Duration::from_secs(5)).await.unwrap();
+    };
+    let job = jobs::Jobs::in_store(&shared).start(Letter::task("review", ())).await.unwrap();
+    // The rollback stops before it has suspended the job, so the later steps still count as its past.
+    for (waits, time) in [(true, DAY), (false, DAY), (true, Duration::ZERO)] {
+        deploy(waits, time).await;
+        job.signal("wake", ()).await.unwrap();
+    }
+    job.signal("review", true).await.unwrap();
+    clock.advance(5 * DAY).await;
+    deploy(true, 4 * DAY).await;
+    assert_eq!(job.result(Some(Duration::from_secs(30))).await, Ok(Some(true)));
 }
 
 #[tokio::test]

@@ -204,10 +204,11 @@ fn the_promises_hold_in_every_seed() {
 /// start after a cancellation; a wait that has timed out lets many messages pass; a run that has lost its job keeps waiting; a message
 /// returns just after its timeout; a condition is true for a state that a conflict has just lost; a follower begins after a deletion
 /// during a hand-over; a run gets a timeout that its successor has taken back; a start arrives while an earlier one is admitted;
-/// a slot is granted to a step behind an error that is held back; and the first of several branches fails before a rollback.
+/// a slot is granted to a step behind an error that is held back; the first of several branches fails before a rollback; and a
+/// replay cancels its newest step before that has arrived.
 #[test]
 fn the_promises_hold_in_seeds_with_rare_situations() {
-    [2953, 6059, 7598, 392, 8904, 345, 512, 722, 759, 682, 1591, 4992, 3988]
+    [2953, 6059, 7598, 392, 8904, 345, 512, 722, 759, 682, 1591, 4992, 3988, 2044]
         .into_iter()
         .for_each(|seed| check(&(seed..seed + 1)));
 }

@@ -71,6 +71,10 @@ impl JournalStore {
             unused.clear();
         }
         self.job.reports().settle(self.journal());
+        // A claim that takes the job from a living run may have overwritten what that had just noted in the row.
+        if !self.row().history().has_undos && self.journal().entries(Entries::promises_undo) {
+            self.commit(self.job.held_after(Event::Promised)).await?;
+        }
         let used = |all: &Entries| -> Vec<_> {
             let granted = all.places().filter(|(_, is_granted)| *is_granted).map(|(asked, _)| asked.path());
             granted.filter(|path| unused.binary_search(path).is_err() && !all.has_open_child(path)).collect()

@@ -79,8 +79,8 @@ impl Shared {
         if mark.is_some() {
             Box::pin(self.store_mark(Mark::Resumed)).await?;
         }
-        // A wait that was cancelled or left out was not passed. It is open again, so later runs would not pass it either.
-        Ok(outcome.is_none() && mark.is_none() && self.was_passed_as_sleep(&arrival))
+        // A wait that was cancelled or left out was not passed, also if it has been resumed since.
+        Ok(outcome.is_none() && self.entry(EntryKind::Mark).is_none() && self.was_passed_as_sleep(&arrival))
     }
 
     /// Returns where a new step stands once the branches of its level have come as far as they can. Even a step that seems sequential

@@ -118,7 +118,7 @@ pub(crate) enum Event {
     },
     /// A job is about to run its first step.
     StepsBegin,
-    /// It is about to begin a step with an undo.
+    /// It is about to begin a step with an undo, or its journal has one.
     Promised,
     /// A job is about to store the outcome of a step.
     Progressed,
@@ -383,9 +383,9 @@ impl Run {
                 self.history.cleaned_up.get_or_insert(to_millis(cx.now));
                 Stopping
             }
-            (Running, Event::Promised) => {
+            (state @ (Queued | Running), Event::Promised) => {
                 self.history.has_undos = true;
-                Running
+                state
             }
             (Running, Event::Progressed) => {
                 self.history.forget_unsure_suspensions();

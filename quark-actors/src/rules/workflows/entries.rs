@@ -1094,6 +1094,11 @@ impl Entries {
         self.of_kind(EntryKind::Wait).chain(self.of_kind(EntryKind::Attempt)).filter(is_open)
     }
 
+    /// Returns true if a step with an undo has begun.
+    pub(crate) fn promises_undo(&self) -> bool {
+        self.of_kind(EntryKind::Begun).any(Entry::promises_undo)
+    }
+
     pub(crate) fn is_settled(&self) -> bool {
         self.unsettled.is_empty()
     }

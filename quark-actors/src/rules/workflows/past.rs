@@ -225,9 +225,14 @@ impl Past {
             let (due, has_stalled) = (std::mem::take(&mut self.due), self.has_stalled);
             *self = Self { due, has_stalled, ..Self::default() };
         }
+        self.pass(step);
+        self.newest().cloned()
+    }
+
+    /// Expects this step no more.
+    pub(super) fn pass(&mut self, step: &StepPath) {
         self.newest.take_if(|newest| newest == step);
         self.branches.take_if(|branches| branches.wait == *step);
-        self.newest().cloned()
     }
 
     pub(super) fn newest(&self) -> Option<&StepPath> {

@@ -148,7 +148,14 @@ impl Journal {
     /// Records that the job's code has cancelled a step. A run that leaves holds outcomes back, so a timeout of its code says
     /// nothing then.
     pub(crate) fn cancel_step(&self, cancellation: Cancellation) {
-        self.excuse_branches(cancellation.level);
+        {
+            // The code may cancel a step before that has arrived.
+            let Inner { open, entries, .. } = &mut *self.lock();
+            if let Some(past) = open.past_within(cancellation.level.step(), entries) {
+                past.pass(&cancellation.path);
+                past.excuse_branches();
+            }
+        }
         if !self.is_leaving() && !self.is_cleaning_up() {
             self.change(|inner| inner.way.cancel(cancellation));
             self.step_cancelled.notify_one();
