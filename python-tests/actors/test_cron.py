@@ -105,6 +105,18 @@ async def test_setting_the_same_cron_text_again_neither_puts_off_nor_repeats_a_c
         assert len(set(calls)) == len(calls) == 3 and calls == await silo.actor(Diary, "1").calls()
 
 
+async def test_an_activation_does_not_put_off_a_reminder_with_an_interval(cluster):
+    class Daily(Diary):
+        async def on_activate(self) -> None:
+            self.remind("_note", every=timedelta(days=1))
+
+    async with cluster.silo("a", actors=[Daily]) as silo:
+        for _ in range(11):
+            calls = await silo.actor(Daily, "1").calls()
+            await cluster.advance(hours=5)
+        assert len(calls) == 2 and calls[1] - calls[0] == timedelta(days=1)
+
+
 async def test_the_jobs_of_a_reminder_that_repeats_follow_each_other_and_lose_no_time(cluster):
     async with cluster.silo("a", actors=[Diary]) as silo:
         first = (quark.now() + timedelta(days=1)).replace(hour=3, minute=0, second=0, microsecond=0)

@@ -163,8 +163,15 @@ pub(crate) struct NewReminder {
     first: First,
     every: Option<Duration>,
     requested_at: Instant,
-    /// Its own call has set it.
-    is_running: bool,
+    setter: Setter,
+}
+
+/// The code that has set a reminder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Setter {
+    OwnCall,
+    Activation,
+    Other,
 }
 
 impl NewReminder {
@@ -238,7 +245,15 @@ impl ReminderOp {
             }
             _ => (method, every.map(|every| every.min(MAX_DELAY))),
         };
-        Ok(Self::Set(NewReminder { name, method, arguments, first, every, requested_at, is_running: false }))
+        Ok(Self::Set(NewReminder {
+            name,
+            method,
+            arguments,
+            first,
+            every,
+            requested_at,
+            setter: Setter::Other,
+        }))
     }
 
     pub(crate) fn name(&self) -> &Text {
@@ -246,6 +261,13 @@ impl ReminderOp {
             Self::Set(requested) => &requested.name,
             Self::Repeat(reminder) => &reminder.name,
             Self::Cancel(name) => name,
+        }
+    }
+
+    /// Says that the actor has asked for it as it starts.
+    pub(crate) fn note_activation(&mut self) {
+        if let Self::Set(new) = self {
+            new.setter = Setter::Activation;
         }
     }
 
@@ -295,9 +317,13 @@ impl ReminderOp {
             Self::Cancel(name) => return ReminderChange::Cancel(name),
             Self::Set(new) => new,
         };
-        // The same cron text keeps a time that is due. Otherwise an actor that sets it as it starts would put off each of its calls.
-        let waiting = stored.filter(|old| old.due <= now && old.problem.is_empty() && !new.is_running);
+        // Without a time that is kept, an actor that sets a reminder as it starts would put off each of its calls.
+        let waiting = stored.filter(|old| old.problem.is_empty() && new.setter != Setter::OwnCall);
         let kept = waiting.and_then(|old| match &new.first {
+            First::After(_) if new.setter == Setter::Activation && old.method == new.method => {
+                (old.every.is_some() && old.due < new.due(now, asked)).then_some((old.due, old.crashes))
+            }
+            _ if old.due > now => None,
             First::Cron(_) if old.method == new.method => Some((old.due, old.crashes)),
             First::Cron(cron) => Some((first_common_time(&old, cron, now)?, 0)),
             First::After(_) | First::At(_) => None,
@@ -351,7 +377,7 @@ impl RunningReminder {
         for op in ops.iter_mut().filter(|op| *op.name() == self.reminder.name) {
             self.is_replaced = true;
             if let ReminderOp::Set(new) = op {
-                new.is_running = true;
+                new.setter = Setter::OwnCall;
             }
         }
     }

@@ -526,7 +526,10 @@ impl<O: Clone, T> Actor<O, T> {
             return drop(self.failed(cx, number, Failure::new(error, true)));
         }
         self.assignment.take_back();
-        let change = self.change(success.state, success.changes.take_stored());
+        let mut change = self.change(success.state, success.changes.take_stored());
+        for op in &mut change.reminders {
+            op.note_activation();
+        }
         self.write(
             cx,
             WriterCommand::Save(change),
