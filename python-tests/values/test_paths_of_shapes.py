@@ -5,6 +5,7 @@ import json
 from decimal import Decimal
 
 import psycopg
+import pydantic
 import pytest
 
 import quark
@@ -175,6 +176,29 @@ async def test_a_job_that_is_run_again_has_the_arguments_and_signals_of_the_firs
     await quark_cluster.advance(60)
     for task, job in zip((note, approval), jobs):
         assert await task.ajob((await job.info()).run_again_as).result(LIMIT) == PRICE
+
+
+class Patch(pydantic.BaseModel):
+    name: str = ""
+    age: int = 0
+
+
+async def test_a_model_keeps_its_unset_fields_as_the_result_of_a_step_and_as_a_signal(quark_cluster):
+    def read() -> Patch:
+        return Patch(name="ann")
+
+    @quark.task
+    async def patches() -> list:
+        found = [await quark.step("typed", read), await quark.step("untyped", lambda: read())]
+        found.append(await quark.until("edit").returns(Patch))
+        await quark.sleep("night", 3600)
+        return [patch.model_dump(exclude_unset=True) for patch in found]
+
+    async with quark_cluster.silo("a", tasks=[patches]):
+        job = await patches.astart()
+        await job.signal("edit", Patch(age=7))
+        await quark_cluster.advance(hours=2)
+        assert await job.result(LIMIT) == [{"name": "ann"}, {"name": "ann"}, {"age": 7}]
 
 
 async def test_a_reminder_and_the_handler_of_a_refused_message_get_the_value(quark_cluster, silo):

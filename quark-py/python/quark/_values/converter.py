@@ -69,7 +69,7 @@ class Converter:
     def __init__(self, annotation: Any, codec: Codec, role: Role, owner: Any = None, subject: str = "") -> None:
         self._codec, self._role, self._owner, self._subject = codec, role, owner, subject
         self._is_raw = is_raw = isinstance(codec, RawCodec)
-        self._form = form = _catalog(codec, role is Role.ARGUMENT).form(bytes if is_raw else annotation)
+        self._form = form = _catalog(codec, role in (Role.ARGUMENT, Role.STEP)).form(bytes if is_raw else annotation)
         within = form.reachable()
         #: True if encoded values must not appear in messages.
         self.has_secrets = form.has_secrets

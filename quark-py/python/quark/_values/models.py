@@ -30,7 +30,7 @@ class Model(Record):
         self.is_closed = self._extra == "forbid" or self._is_root
         validators = cls.__pydantic_decorators__.model_validators.values()
         self.takes_all = self._extra == "allow" or any(one.info.mode in ("before", "wrap") for one in validators)
-        self._notes_unset = catalog.is_for_arguments and self._extra == "ignore" and not self._is_root
+        self._notes_unset = catalog.notes_unset_fields and self._extra == "ignore" and not self._is_root
 
     def declared(self) -> Iterable[Field]:
         self.cls.model_rebuild(raise_errors=False)
