@@ -23,6 +23,10 @@ def count() -> int:
     return Row.objects.count()
 
 @quark.task
+def count_in_step() -> int:
+    return quark.step("count", Row.objects.count).blocking()
+
+@quark.task
 async def buy() -> str:
     return await quark.until("paid")
 
@@ -337,6 +341,46 @@ def test_a_task_that_leaves_an_atomic_block_open_fails_alone(app, is_sqlite):
     assert "was left open" in worker.text
 
 
+STEP_IN_BLOCK = """
+def write(text: str) -> None:
+    Row.objects.create(text=text)
+
+@transaction.atomic
+def order_in_block() -> None:
+    quark.step("write", write, "lost").blocking()
+
+whole = quark.task(name="whole")(order_in_block)
+
+@quark.task
+async def inner() -> None:
+    await quark.step("outer", order_in_block)
+
+@quark.task
+def block_in_step() -> None:
+    quark.step("write", transaction.atomic(write), "kept").blocking()
+"""
+
+
+@both_databases
+def test_a_step_within_a_transaction_of_its_job_holds_that_before_it_runs(app, is_sqlite):
+    app.write({"shop/tasks.py": TASKS + STEP_IN_BLOCK})
+    app.migrate()
+    code = """
+        import time
+        from shop.tasks import Row, block_in_step, inner, whole
+        for job in (whole.start(), inner.start()):
+            while not ((info := job.info()).error or info.ended):
+                time.sleep(0.05)
+            print(info.error)
+        block_in_step.start().result(20)
+        print(*Row.objects.values_list("text", flat=True))
+        """
+    with app.silo():
+        said = app.view(code)
+    assert said.count("the step 'write' begins within transaction.atomic() on 'default'") == 2, said
+    assert said.endswith("\nkept")
+
+
 POOL = [pytest.param({"pool": {"min_size": 1, "max_size": 4}}, 16, id="pool")] if django.VERSION >= (5, 1) else []
 
 
@@ -378,7 +422,7 @@ from asgiref.sync import sync_to_async
 from django.db import transaction
 from django.test import SimpleTestCase, TestCase, TransactionTestCase
 from .actors import Cart
-from .tasks import Row, count, fail, note, note_directly, remind
+from .tasks import Row, count, count_in_step, fail, note, note_directly, remind
 
 class Shared:
     def test_a_start_does_not_run_by_itself(self):
@@ -398,6 +442,7 @@ class Shared:
         quark.django.settle()
         self.assertEqual(sorted(Row.objects.values_list("text", flat=True)), ["own", "sent"])
         self.assertEqual(count.start().result(), 2)
+        self.assertEqual(count_in_step.start().result(), 2)
 
     def test_b_tasks_that_tasks_start_run_at_their_time(self):
         remind.start(0)

@@ -26,6 +26,8 @@ Around = Callable[[Run], ContextManager[object]]
 
 #: Called on the thread of a `def` job before and after each step and wait. A framework lets go of its connections there.
 between_steps: Callable[[], None] = lambda: None  # noqa: E731
+#: Names a transaction that the running job has opened on this thread, and has not ended. Set by a framework.
+open_transaction: Callable[[], Optional[str]] = lambda: None  # noqa: E731
 
 _FORM = "must be a function that takes a quark.Run and returns a context manager, as with @contextlib.contextmanager"
 

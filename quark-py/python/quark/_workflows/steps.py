@@ -387,6 +387,11 @@ class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
                     f"the step in the clean-up at {line} cannot run if its branch loses the race; give the earlier "
                     "step a compensation with .undo, or put the `try` around the race"
                 )
+        if task is None and self._plan.kind == "function" and (transaction := around.open_transaction()) is not None:
+            raise Misfit(
+                f"the step {self._plan.name!r} begins within {transaction}, whose rollback would undo its work while "
+                "the step stays done; open the transaction within the step, or make its function atomic"
+            )
         if self._annotation is EMPTY:
             self._annotation = self._declared()
         self._results = results_of(type(level.actor), self._annotation)

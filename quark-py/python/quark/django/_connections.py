@@ -5,7 +5,7 @@ import contextlib
 import functools
 import threading
 from collections.abc import Iterable, Iterator
-from typing import Any, Callable
+from typing import Any, Callable, Optional
 
 from asgiref.sync import SyncToAsync
 from django.core.cache import caches
@@ -14,6 +14,7 @@ from django.db.backends.signals import connection_created
 from django.db.transaction import TransactionManagementError
 
 from .._workflows.step_levels import running_task
+from .._runtime.around import Run
 from .._runtime.logging import logger
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current_request
@@ -77,6 +78,32 @@ def closing_blocks(own: Iterable[Any]) -> Iterator[None]:
                     block.__exit__(type(error), error, None)
     if error is not None:
         raise error
+
+
+@contextlib.contextmanager
+def noting_blocks(run: Run) -> Iterator[None]:
+    """Tells the atomic blocks that a job opens from those around it, such as a test's."""
+    before = getattr(_thread, "depths", None)
+    if not has_running_loop() and (run.kind == "job" or run.kind == "step" and before is None):
+        _thread.depths = _depths()
+    try:
+        yield
+    finally:
+        _thread.depths = before
+
+
+def _depths() -> dict[str, int]:
+    open_ones = (one for one in connections.all(initialized_only=True) if one.in_atomic_block)
+    return {one.alias: len(_internals.open_blocks(one)) for one in open_ones}
+
+
+def open_block() -> Optional[str]:
+    """Names an atomic block that the running job has opened on this thread."""
+    if (around_job := getattr(_thread, "depths", None)) is not None:
+        for alias, depth in _depths().items():
+            if depth > around_job.get(alias, 0):
+                return f"transaction.atomic() on {alias!r}"
+    return None
 
 
 def has_lost_a_database() -> bool:

@@ -129,8 +129,14 @@ def silo_options(connections: "Callable[[Run], contextlib.AbstractContextManager
 def options_without_work(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:
     """Returns the setting's options alone. The silo puts the project's ``around`` within `connections`."""
     _settings.install()
-    surroundings.between_steps = _connections.between_steps
-    return {**_settings.own_options(), "around": connections}
+    surroundings.between_steps, surroundings.open_transaction = _connections.between_steps, _connections.open_block
+
+    @contextlib.contextmanager
+    def around(run: Run) -> Iterator[None]:
+        with connections(run), _connections.noting_blocks(run):
+            yield
+
+    return {**_settings.own_options(), "around": around}
 
 
 def options_for_tests(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:
