@@ -118,6 +118,37 @@ async def test_a_def_task_and_an_outer_step_repeat_nothing():
     assert runs == ["same", "same"]
 
 
+@pytest.mark.parametrize("has_old", [False, True])
+async def test_a_replay_does_not_cancel_the_job_that_has_replaced_the_last_one(quark_cluster, has_old):
+    reminder = recorded_mail.using(id="ann", delay=2 * DAY)
+
+    @quark.task
+    async def reminds_anew() -> None:
+        if has_old:
+            await reminder.astart("old")
+        if old := await quark.last_job(reminder):
+            await old.cancel()
+        await reminder.astart("new")
+        await quark.sleep("night", DAY)
+
+    assert await played(quark_cluster, reminds_anew) is None
+    assert runs == ["new"]
+
+
+async def test_a_cancellation_that_only_a_replay_makes_holds_the_job(quark_cluster):
+    started = []
+
+    @quark.task
+    async def cancels_what_it_finds() -> None:
+        for job in started:
+            await job.cancel()
+        started.append(await recorded_mail.using(delay=2 * DAY).astart("kept"))
+        await quark.sleep("night", DAY)
+
+    info = await played(quark_cluster, cancels_what_it_finds)
+    assert "the cancellation of a job of recorded_mail is new" in info.error and runs == ["kept"]
+
+
 async def test_a_loop_that_polls_an_actor_sees_each_new_answer(quark_cluster):
     @quark.task
     async def polls() -> list:

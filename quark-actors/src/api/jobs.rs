@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::{self, CallKey, RequestScope};
+use quark_core::host::{self, Asked, CallKey, Recall, RequestScope};
 use quark_core::{Actor, BoxFuture, Caller, Error, ErrorKind, Result, Text, shaped};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -138,6 +138,12 @@ impl IntoFuture for Starting {
             Ok(job)
         })
     }
+}
+
+/// Returns what becomes of a request without arguments that the running code is about to make.
+fn recall(kind: &'static str, actor_type: &str, id: &str, name: &str) -> Recall {
+    let asked = Asked { kind, actor_type, id, name, encoding: "json", arguments: b"null" };
+    RequestScope::current().map_or_default(|scope| scope.recall(&asked))
 }
 
 /// The jobs of a cluster.
@@ -334,11 +340,16 @@ impl Jobs {
     /// Those of a call that reaches no silo or store in time.
     pub async fn last(&self, actor: impl Into<Actor>, method: &str) -> Result<Option<JobHandle>> {
         let Actor { actor_type, actor_id } = actor.into();
+        let recall = recall("search", &actor_type, &actor_id, method);
         let question =
             Question { topic: Topic::Last as i32, subject: method.to_owned(), ..Question::default() };
-        let found =
-            self.client.ask(&ActorKey { actor_type, actor_id }, &question, self.timeout).await?.jobs.pop();
-        found.map(|job| Ok(self.job(job.id.parse()?))).transpose()
+        let search = async {
+            let mut found =
+                self.client.ask(&ActorKey { actor_type, actor_id }, &question, self.timeout).await?;
+            Ok(found.jobs.pop().map_or_default(|job| job.id.into()))
+        };
+        let id = recall.or_make(search).await?;
+        (!id.is_empty()).then(|| Ok(self.job(String::from_utf8_lossy(&id).parse()?))).transpose()
     }
 
     /// Lists the jobs of a type, in no order. In the store, an empty name stands for all types.
@@ -499,7 +510,9 @@ impl JobHandle {
     /// Cancels the job, unless it has ended, and the other open jobs of its loop. From the return on, no step with an undo and no child
     /// begins. The job ends when those that have begun have.
     pub async fn cancel(&self) -> Result<()> {
-        self.jobs.client.about(&self.id, Topic::Cancel, self.jobs.timeout).await.map(drop)
+        let recall = recall("cancellation", &self.id.actor().actor_type, &self.id.to_string(), "");
+        let cancellation = self.jobs.client.about(&self.id, Topic::Cancel, self.jobs.timeout);
+        recall.or_make(async { cancellation.await.map(|_| Bytes::new()) }).await.map(drop)
     }
 
     /// Stores a value with the job, which one wait for the [signal](crate::steps::signal) of this name takes, now or later.

@@ -1,6 +1,6 @@
 //! Lets the replay of a job repeat nothing that its code has asked of Quark. Not a stable interface.
 //!
-//! Whatever sends a call, a start, a message or a signal first asks the [`Recorder`] of the running job, if there is one.
+//! Whatever makes one of the [requests](Asked::kind) first asks the [`Recorder`] of the running job, if there is one.
 
 use std::fmt::Debug;
 
@@ -21,7 +21,7 @@ pub trait Recorder: Debug + Send + Sync {
 
 /// What identifies a request. Its options and its key do not.
 pub struct Asked<'a> {
-    /// `call`, `notification`, `start`, `message` or `signal`.
+    /// `call`, `notification`, `start`, `message`, `signal`, `cancellation` or `search`.
     pub kind: &'static str,
     /// The type of an actor, or the name of a task.
     pub actor_type: &'a str,

@@ -257,7 +257,8 @@ impl Jobs {
         Ok(JobHandle(self.0.job(args::text("id", id)?.parse().or_raise(id.py())?)))
     }
 
-    #[pyo3(signature = (bridge, actor_type, actor_id, method))]
+    #[pyo3(signature = (bridge, actor_type, actor_id, method, current))]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
     fn last<'py>(
         &self,
         py: Python<'py>,
@@ -265,9 +266,11 @@ impl Jobs {
         actor_type: String,
         actor_id: String,
         method: String,
+        current: Option<CallOrigin<'py>>,
     ) -> Reply<'py> {
         let all = self.0.clone();
-        ask(py, bridge, async move { all.last((actor_type, actor_id), &method).await }, |py, last| {
+        let search = async move { all.last((actor_type, actor_id), &method).await };
+        ask(py, bridge, inherited_context::inheriting(current.as_ref(), search), |py, last| {
             last.map(JobHandle).into_py_any(py)
         })
     }
@@ -356,10 +359,17 @@ impl JobHandle {
         ask(py, bridge, async move { job.steps().await }, |py, steps| rows(py, steps, step_row))
     }
 
-    #[pyo3(signature = (bridge))]
-    fn cancel<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
+    #[pyo3(signature = (bridge, current = None))]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+    fn cancel<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        current: Option<CallOrigin<'py>>,
+    ) -> Reply<'py> {
         let job = self.0.clone();
-        ask(py, bridge, async move { job.cancel().await }, |py, ()| Ok(py.None()))
+        let sent = inherited_context::inheriting(current.as_ref(), async move { job.cancel().await });
+        ask(py, bridge, sent, |py, ()| Ok(py.None()))
     }
 
     /// Returns the arguments and the priority.

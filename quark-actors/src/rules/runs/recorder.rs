@@ -56,6 +56,8 @@ pub(crate) fn recall(job: &Arc<JobRun>, level: Level, request: &Asked<'_>) -> Re
 fn described(&Asked { kind, actor_type, name, .. }: &Asked<'_>) -> String {
     match kind {
         "signal" => format!("the signal {name:?} to {actor_type}"),
+        "cancellation" => format!("the cancellation of a job of {actor_type}"),
+        "search" => format!("the search for the last job of {actor_type}"),
         _ if name.is_empty() => format!("the start of {actor_type}"),
         _ => format!("the {kind} of {actor_type}.{name}"),
     }

@@ -9,6 +9,7 @@ from typing import Any, Callable, Generic, Optional, TypeVar
 from .. import _quark
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
+from .._runtime.requests import current
 from .._runtime.types import Seconds
 from .._silo import stores
 from .._silo.stores import Location
@@ -69,7 +70,7 @@ class TaskHandle(JobHandle[_Result]):
         if (running := turns.running_transaction()) is not None and running.open.framework is None:
             running.after_commit.keep(lambda is_awaited: asked(is_awaited, self._find().cancel))
         elif (framework := signalling.running_framework()) is not None:
-            framework.after_commit(lambda: self._find().cancel(None))
+            framework.after_commit(lambda: self._find().cancel(None, current.get()))
         return self._known(None)
 
     def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Any:

@@ -251,7 +251,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
 
         def ask(bridge: Any) -> Any:
             stand_in.send_held_in_test()
-            return location.jobs().last(bridge, self.name, id, METHOD)
+            return location.jobs().last(bridge, self.name, id, METHOD, current.get())
 
         return asked(is_awaited, ask, lambda native: native and self._handle(location, native.id, is_awaited))
 

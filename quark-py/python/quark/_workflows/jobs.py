@@ -356,7 +356,7 @@ class JobHandle(NamesJob, Generic[_Result]):
         an undo and no child begins. The job ends when those that have begun have, and sends its undos.
         """
         admit_request()
-        answer: Awaitable[None] = asked(self._is_awaited, self._find().cancel)
+        answer: Awaitable[None] = asked(self._is_awaited, lambda to: self._find().cancel(to, current.get()))
         return answer
 
     def __repr__(self) -> str:
@@ -482,7 +482,8 @@ def last_job(method: Any, /) -> Any:
     target = _job_of(method, "last_job(order.fulfil), or a task, as in last_job(buy.using(id=7))")
 
     def ask(bridge: Any) -> Any:
-        return target.caller._jobs(target.timeout).last(bridge, target.actor_type, target.actor_id, target.name)
+        jobs = target.caller._jobs(target.timeout)
+        return jobs.last(bridge, target.actor_type, target.actor_id, target.name, current.get())
 
     return asked(is_async(target.caller), ask, lambda native: _handle(target, native))
 
