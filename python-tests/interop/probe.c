@@ -244,7 +244,9 @@ static long start_task(quark_turn_t *turn, const char *id, const char *number, q
     quark_bytes_t *bytes = NULL;
     bool has_job = false;
     quark_silo_jobs(quark_turn_silo(turn), &jobs);
-    for (int count = 0; count < 2 && quark_jobs_start_with_options(jobs, &letter, options, NULL, 0, &bytes, error) == QUARK_OK; ++count) {
+    if (quark_jobs_last(jobs, "answer_plus", id, "run", &bytes, error) == QUARK_OK) copy(job, quark_bytes_view(bytes)), quark_bytes_free(bytes);
+    const bool is_first = *error == NULL && *job == 0;
+    for (int count = 0; is_first && count < 2 && quark_jobs_start_with_options(jobs, &letter, options, NULL, 0, &bytes, error) == QUARK_OK; ++count) {
         copy(job, quark_bytes_view(bytes)), quark_bytes_free(bytes);
     }
     for (int count = 0; count < 2 && *error == NULL; ++count) {

@@ -181,6 +181,7 @@ private:
         if (kind == "@context") return probe.start_context(name).value_or("none");
         if (kind == "@start") {
             const quark::jobs::Jobs jobs(probe.own_silo());
+            if (!jobs.last("answer_plus", name, "run").empty()) return "none";
             const quark::Letter letter = quark::jobs::task("answer_plus", std::stol(script)).id(name);
             const auto terms = quark::jobs::Terms().delay(100ms).priority(1).if_exists("skip").queue("probes").expires(1h).fairness_key("acme").attempt_timeout(1h).context("request", "7");
             const std::string job = (jobs.start_with(letter, terms), jobs.start_with(letter, terms));

@@ -232,6 +232,8 @@ def start_task(id: str, number: int) -> int:
     task = answer_plus.using(id=id, delay=0.1, priority=1, if_exists="skip")
     task = task.using(queue="probes", expires=3600, fairness_key="acme", context={"request": "7"})
     task = task.using(attempt_timeout=3600)
+    if quark.last_job(task) is not None:
+        return 0
     _, job = task.start(number), task.start(number)
     for _ in range(2):
         task.signal("answer", 2, idempotency_key="once")

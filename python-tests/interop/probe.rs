@@ -250,6 +250,9 @@ fn take_step<'a>(
             "@start" => {
                 let (jobs, task) =
                     (Jobs::of(tally.silo()), Letter::encoded_task("answer_plus", format!("[{script}]")));
+                if jobs.last(("answer_plus", name), "run").await?.is_some() {
+                    return Ok(None);
+                }
                 let task = task.id(name).delay(10 * pause).priority(1).if_exists(IfExists::Skip);
                 let task = task
                     .queue("probes")

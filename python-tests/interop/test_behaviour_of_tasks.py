@@ -105,7 +105,7 @@ async def a_task_is_started_with_terms_signalled_and_awaited_by_its_name(stage):
 
 
 @scenario(attempts=5)
-async def a_replay_repeats_no_start_and_no_signal(stage):
+async def a_replay_repeats_no_search_no_start_and_no_signal(stage):
     async with worker(stage):
         await stage.run(f"job:ann @start=a=40 @turn=b=add later {stage.outcomes}")
         await stage.outcomes.are("42 1")
