@@ -201,6 +201,24 @@ async def test_a_model_keeps_its_unset_fields_as_the_result_of_a_step_and_as_a_s
         assert await job.result(LIMIT) == [{"name": "ann"}, {"name": "ann"}, {"age": 7}]
 
 
+class Family(pydantic.BaseModel):
+    head: Patch = Patch()
+    children: dict[str, list[Patch]] = {}
+
+
+async def test_the_models_within_a_model_keep_their_unset_fields(quark_cluster):
+    given = {"head": {"age": 40}, "children": {"twins": [{"name": "ann"}, {}]}}
+
+    @quark.task
+    async def families(family: Family) -> list:
+        again = await quark.step("again", lambda: family).returns(Family)
+        return [one.model_dump(exclude_unset=True) for one in (family, again)]
+
+    async with quark_cluster.silo("a", tasks=[families]):
+        job = await families.astart(Family.model_validate(given))
+        assert await job.result(LIMIT) == [given, given]
+
+
 async def test_a_reminder_and_the_handler_of_a_refused_message_get_the_value(quark_cluster, silo):
     await silo.actor(Till, "ann").later(PRICE)
     await silo.actor(Till, "ann").send(PRICE)
