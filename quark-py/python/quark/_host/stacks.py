@@ -5,13 +5,13 @@ does not hide it, and the running code pays nothing for it.
 import asyncio
 import linecache
 import os
-import sys
 import sysconfig
 import time
 from types import FrameType
 from typing import Any, Iterator, List, NamedTuple, Optional, Tuple
 
 from .._runtime import process, requests
+from .._runtime.thread_stacks import of_all_threads
 
 #: Seconds for which an event loop must run the same code to count as blocked by it.
 _STANDSTILL = 0.05
@@ -33,7 +33,7 @@ class _Step(NamedTuple):
 
 def of_actor(actor_type: str, actor_id: str) -> List[Tuple[str, List[str]]]:
     """Returns the running methods of an actor, each with the lines at which it waits."""
-    stacks = [*map(_of_thread, sys._current_frames().values()), *map(_of_task, _tasks())]
+    stacks = [*of_all_threads().values(), *map(_of_task, _tasks())]
     steps = (step for stack in _with_atomic_methods(stacks) for step in _steps(stack) if step.actor[:2] == (actor_type, actor_id) and step.frames)
     own = list({step.caller: step for step in steps}.values())[:_MAX_STACKS]
     own.sort(key=lambda step: any(_is_function(frame, "threading", "join") for frame in step.frames))  # It waits for a race.
@@ -65,20 +65,12 @@ def blocker(thread: int) -> Optional[Tuple[Optional[Tuple[str, str, str]], str, 
 
 def _occupation(thread: int) -> Tuple[Optional[FrameType], Optional[Tuple[str, str, str]], List[FrameType]]:
     """Returns a frame that stands for what a thread does, the actor, and the program's frames."""
-    stack = _of_thread(sys._current_frames().get(thread))
+    stack = of_all_threads().get(thread, [])
     steps = _steps(stack)
     if steps:
         return steps[-1]
     is_in_program = bool(stack) and not stack[-1].f_code.co_filename.startswith(_MACHINERY)
     return (stack[-1], None, stack) if is_in_program else (None, None, [])
-
-
-def _of_thread(frame: Optional[FrameType]) -> List[FrameType]:
-    stack = []
-    while frame is not None:
-        stack.append(frame)
-        frame = frame.f_back
-    return stack[::-1]
 
 
 def _tasks() -> "Iterator[asyncio.Task[Any]]":

@@ -2,13 +2,12 @@
 
 import contextlib
 import linecache
-import sys
-import traceback
 from _thread import LockType, allocate_lock, get_ident, start_new_thread
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Optional
 
+from ..._runtime.thread_stacks import of_all_threads
 from .logs import log
 
 #: The seconds between two looks.
@@ -56,9 +55,9 @@ def _watch(module: str, thread: int, importing: LockType) -> None:
 
 def _top_level_line(thread: int) -> Optional[tuple[str, int]]:
     """Returns the file and the line of the innermost module that runs, or None while Python loads another."""
-    for frame, number in traceback.walk_stack(sys._current_frames()[thread]):
+    for frame in reversed(of_all_threads()[thread]):
         if frame.f_code.co_filename.startswith("<frozen importlib"):
             break
         if frame.f_code.co_name == "<module>":
-            return frame.f_code.co_filename, number
+            return frame.f_code.co_filename, frame.f_lineno
     return None
