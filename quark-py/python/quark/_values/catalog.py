@@ -48,8 +48,8 @@ _MAX_NUMBERS = 10_000_000
 class Catalog:
     """The forms of one encoding."""
 
-    def __init__(self, codec: Codec, notes_unset_fields: bool) -> None:
-        self.codec, self.notes_unset_fields = codec, notes_unset_fields
+    def __init__(self, codec: Codec, is_for_arguments: bool) -> None:
+        self.codec, self.is_for_arguments = codec, is_for_arguments
         self.anything = forms.Anything(self, Any, object)
         #: The forms of classes and aliases. These may contain themselves, so each must have only one.
         self._named: Dict[Any, Form] = {Any: self.anything, object: self.anything}

@@ -5,12 +5,12 @@ import functools
 from typing import Any, Callable, FrozenSet, Iterator, List, NamedTuple, Optional, Sequence, Tuple
 
 from .._runtime import logging
-from . import secrets, shapes
+from . import secrets, shapes, unset_fields
 from .carried import Carried
 from .catalog import Catalog
 from .codecs import Codec, RawCodec
 from .comparison import check_same, differs
-from .facts import LENIENT, Facts
+from .facts import LENIENT, UNSET, Facts
 from .forms import NOTE_BYTES, Form, Place, Unsupported, Writing, unwrapped
 from .meanings import check_orders, facts_without_annotation, meaning_of, orders_of
 from .members import Objects, Stored, check_known, defaults_of
@@ -69,13 +69,15 @@ class Converter:
     def __init__(self, annotation: Any, codec: Codec, role: Role, owner: Any = None, subject: str = "") -> None:
         self._codec, self._role, self._owner, self._subject = codec, role, owner, subject
         self._is_raw = is_raw = isinstance(codec, RawCodec)
-        self._form = form = _catalog(codec, role in (Role.ARGUMENT, Role.STEP)).form(bytes if is_raw else annotation)
+        self._form = form = _catalog(codec, role is Role.ARGUMENT).form(bytes if is_raw else annotation)
         within = form.reachable()
         #: True if encoded values must not appear in messages.
         self.has_secrets = form.has_secrets
         self.has_records = any(isinstance(part, Record) for part in within)
         self.is_annotated = unwrapped(form) is not form.catalog.anything
         self._has_models = any(part.is_opaque for part in within)
+        models = [part for part in within if isinstance(part, Record) and part.is_opaque and role is not Role.STATE]
+        self._may_have_unset = any(field.default for model in models for field in model.fields)
         self._trusts_equality = all(part.has_full_equality for part in within)
         self._objects = Objects(form.catalog, any(isinstance(part, TypedDict) for part in within))
         #: msgspec's decoder, if it is right for data without notes and facts.
@@ -153,6 +155,10 @@ class Converter:
         return value
 
     def _load(self, data: bytes, types: Facts) -> Any:
+        if types and UNSET in types:
+            value = self._load(data, {name: fact for name, fact in types.items() if name != UNSET} or None)
+            unset_fields.restore(value, types[UNSET])
+            return value
         # `in` would take several times as long: it first tries the note as a number, and raises an error within.
         if self.native and not types and (self._is_raw or data.find(NOTE_BYTES) < 0):
             return self.native(data)
@@ -183,12 +189,12 @@ class Converter:
     def write(self, value: Any, before: Optional[bytes] = None, is_lenient: bool = False) -> bytes:
         """Encodes a value, with its shape. `before` is an earlier result. With `is_lenient`, it need not come back the same."""
         data = self._exact(value, before)
-        if data is not None and self._role is not Role.STEP and (not self.has_records or self._role is Role.RESULT):
+        is_bare = not self.has_records or self._role is Role.RESULT and not self._may_have_unset
+        if data is not None and self._role is not Role.STEP and is_bare:
             return data
         if data is not None and self._role is Role.STATE:
             return BLANK + data
-        encoded = self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.classes)
-        return self._joined(encoded, self._role is not Role.RESULT)
+        return self._joined(self._encoded(value, data, is_lenient), self._role is not Role.RESULT)
 
     def write_plain(self, value: Any) -> bytes:
         """Encodes a value for those who get only its plain form."""
@@ -221,8 +227,15 @@ class Converter:
 
     def encode(self, value: Any, is_lenient: bool = False) -> Encoded:
         """Encodes a value whose shape is written by the caller."""
-        data = self._exact(value, None)
-        return self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.classes)
+        return self._encoded(value, self._exact(value, None), is_lenient)
+
+    def _encoded(self, value: Any, data: Optional[bytes], is_lenient: bool) -> Encoded:
+        """`data` is from `_exact`."""
+        encoded = self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.classes)
+        has_models = data is None and (self._has_models or any(form.is_opaque for form in encoded.classes))
+        if (self._may_have_unset or has_models and self._role is not Role.STATE) and (unset := unset_fields.of(value)):
+            return encoded._replace(types={**(encoded.types or {}), UNSET: unset})
+        return encoded
 
     def _exact(self, value: Any, before: Optional[bytes]) -> Optional[bytes]:
         """Encodes a value that has exactly the annotated types, and that the code of its classes leaves as it is."""

@@ -13,6 +13,8 @@ Step = tuple[Any, int]
 
 #: Facts that a reader adds, and that hold for all parts: the zones from a note, and that unknown types may stay plain.
 TIMES, LENIENT = "times", "lenient"
+#: A fact of a whole value, which `unset_fields` has.
+UNSET = "unset_at"
 
 
 class Tagged:

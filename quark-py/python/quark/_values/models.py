@@ -1,7 +1,7 @@
 """The forms of pydantic's models and types. pydantic is imported only by programs that use it."""
 
 import typing
-from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Set, Tuple
+from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Set, Tuple
 
 from .._runtime.properties import cached_property
 from .codecs import validated
@@ -18,8 +18,7 @@ class Model(Record):
     """A model. pydantic encodes and validates it. Its output is meant for display, though, so fields that do not come
     back from it, such as secrets and excluded fields, are encoded by their own forms.
 
-    The note of an argument or a step also lists the ``unset`` fields, for ``model_dump(exclude_unset=True)``. Its ``unset_within``
-    has those of the models within it, by their places.
+    The note of an argument also lists the ``unset`` fields, so that they count for the digest of its key.
     """
 
     runs_code = is_opaque = True
@@ -31,7 +30,7 @@ class Model(Record):
         self.is_closed = self._extra == "forbid" or self._is_root
         validators = cls.__pydantic_decorators__.model_validators.values()
         self.takes_all = self._extra == "allow" or any(one.info.mode in ("before", "wrap") for one in validators)
-        self._notes_unset = catalog.notes_unset_fields and self._extra == "ignore" and not self._is_root
+        self._notes_unset = catalog.is_for_arguments and self._extra == "ignore" and not self._is_root
 
     def declared(self) -> Iterable[Field]:
         self.cls.model_rebuild(raise_errors=False)
@@ -95,18 +94,8 @@ class Model(Record):
                 members, note = self._tried_out(value, writing)
             finally:
                 writing.is_in_model = was_in_model
-        if self._notes_unset:
-            within = {place: unset for place, model in self._inner_models(value) if (unset := _unset_fields(model))}
-            note.update({name: unset for name, unset in (("unset", _unset_fields(value)), ("unset_within", within)) if unset})
-        return members, note
-
-    @cached_property
-    def _fields_with_models(self) -> List[str]:
-        return [field.name for field in self.fields if any(isinstance(form, Model) for form in field.form.reachable())]
-
-    def _inner_models(self, value: Any) -> Iterator[Tuple[str, Any]]:
-        for name in self._fields_with_models:
-            yield from _models_in(getattr(value, name), name)
+        unset = [field.name for field in self.fields if self._notes_unset and field.name not in value.model_fields_set]
+        return members, {**note, "unset": unset} if unset else note
 
     def _with_both_keys(self, members: Any) -> Any:
         for key, shown in self._shown_as.items() if isinstance(members, dict) else ():
@@ -156,28 +145,10 @@ class Model(Record):
         plain = {key: self.codec.plain(member) for key, member in members.items()}
         value = validated(self.cls.model_validate_json, plain)
         value.model_fields_set.difference_update(note.get("unset", ()))
-        for place, model in self._inner_models(value) if "unset_within" in note else ():
-            model.model_fields_set.difference_update(note["unset_within"].get(place, ()))
         return value
 
     def restore(self, value: Any, name: str, item: Any) -> None:
         vars(value)[name] = item
-
-
-def _unset_fields(model: Any) -> List[str]:
-    return [name for name in type(model).model_fields if name not in model.model_fields_set]
-
-
-def _models_in(value: Any, place: str) -> Iterator[Tuple[str, Any]]:
-    """Iterates over the models that a value is, or has in its fields, lists, tuples and dicts."""
-    parts: Iterable[Tuple[Any, Any]] = ()
-    if hasattr(type(value), "model_fields_set"):
-        yield place, value
-        parts = vars(value).items()
-    elif isinstance(value, (list, tuple, dict)):
-        parts = value.items() if isinstance(value, dict) else enumerate(value)
-    for key, part in parts:
-        yield from _models_in(part, f"{place}/{key}")
 
 
 def _shown(model: Any, round_trip: bool = False) -> Any:
