@@ -219,6 +219,62 @@ async def test_the_models_within_a_model_keep_their_unset_fields(quark_cluster):
         assert await job.result(LIMIT) == [given, given]
 
 
+class Closed(Patch, extra="forbid"): ...
+
+
+class Open(Patch, extra="allow"): ...
+
+
+class Patches(pydantic.RootModel[list[Patch]]): ...
+
+
+@pytest.mark.parametrize("kind", [Patch, Closed, Open, Patches])
+@pytest.mark.parametrize("is_annotated", [True, False])
+async def test_a_model_keeps_its_unset_fields_as_any_result(quark_cluster, kind, is_annotated):
+    given = {Open: {"age": 7, "town": "Ulm"}, Patches: [{"age": 7}, {}]}.get(kind, {"age": 7})
+
+    def echo(value):
+        return value
+
+    async def answer(self, value):
+        return value
+
+    if is_annotated:
+        echo.__annotations__ = answer.__annotations__ = {"value": kind, "return": kind}
+    child, mirror = quark.task(echo), type("Mirror", (quark.Actor,), {"answer": answer})
+
+    @quark.task
+    async def through_all(value) -> list:
+        call = quark.ref(mirror, 1).answer
+        found = [await call(value), await quark.step("call", call, value), await quark.step("child", child, value)]
+        await quark.sleep("night", 3600)
+        return [one.model_dump(exclude_unset=True) for one in found]
+
+    async with quark_cluster.silo("a", actors=[mirror], tasks=[child, through_all]):
+        job, own = await through_all.astart(kind.model_validate(given)), await child.astart(kind.model_validate(given))
+        await quark_cluster.advance(hours=2)
+        assert await job.result(LIMIT) == [given] * 3
+        assert (await own.result(LIMIT)).model_dump(exclude_unset=True) == given
+
+
+@pytest.mark.parametrize("kind", [set, frozenset])
+async def test_the_set_of_a_step_has_one_order_in_all_processes(quark_cluster, kind):
+    names = [f"user {number:02}" for number in range(30)]
+
+    @quark.task
+    async def visit() -> list:
+        found = await quark.step("load", lambda: kind(names))
+        assert found == set(names) and isinstance(found, kind) and repr(found) == repr(kind(found))
+        again = await quark.step("child", note, found)
+        left = found.copy() if kind is set else None
+        popped = names if left is None else [left.pop() for _ in names]
+        return [list(found), list(again), list(found - {"nobody"}), list(kind(names[:1]) | found), popped]
+
+    async with quark_cluster.silo("a", tasks=[visit, note]):
+        assert await (await visit.astart()).result(LIMIT) == [names] * 5
+    assert type(received[0]) is kind
+
+
 async def test_a_reminder_and_the_handler_of_a_refused_message_get_the_value(quark_cluster, silo):
     await silo.actor(Till, "ann").later(PRICE)
     await silo.actor(Till, "ann").send(PRICE)

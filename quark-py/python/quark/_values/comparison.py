@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import Any, Callable, Dict, Optional, Tuple
 
 from .messages import Unfit, shortened, within
+from .ordered_sets import plain_set
 
 _SIMPLE = frozenset([type(None), bool, int, str, bytes])
 _PLAIN = (*_SIMPLE, float, list, dict)
@@ -138,10 +139,10 @@ def stands_for(value: Any, plain: Any) -> bool:
 
 def plain_in_place_of(value: Any) -> Any:
     """Returns the dict or list that stands for a value of a subclass which cannot be made from its content, as that of a serializer
-    in Django REST framework cannot; None for other values.
+    in Django REST framework cannot, and the plain set for that of a step; None for other values.
     """
     if not isinstance(value, (dict, list)) or type(value).__module__ in ("builtins", "collections"):
-        return None
+        return plain_set(value)
     plain: Any = dict(value.items()) if isinstance(value, dict) else list(value)
     with contextlib.suppress(Exception):
         again = type(value)() if isinstance(value, dict) else type(value)(plain)

@@ -37,6 +37,8 @@ from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import UnfitResult, name_of, problem, shortened
+from .._values.ordered_sets import in_one_order
+from . import open_writes
 from .step_levels import Level
 from .step_options import Undo
 
@@ -88,7 +90,7 @@ class Results:
         try:
             if not data or self.annotation is type(None) and "unfit" in (shapes.split(data)[0] or ()):
                 return None
-            return self._converter.read(data)
+            return in_one_order(self._converter.read(data))
         except Exception as error:
             text = f"the stored result of the step {name!r} is no {name_of(self.annotation)}: {problem(error)}"
             raise Misfit(f"{text}; let the type take it") from error
@@ -174,6 +176,8 @@ class Work:
         else:
             result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
             result = await self._without_exit(result) if inspect.isawaitable(result) else result
+        if (holders := self._holders()) and (loss := await open_writes.problem_async(step.name, holders)):
+            raise Unstorable(loss)
         return self.encoded(step, result, results)
 
     async def _without_exit(self, work: Awaitable[Any]) -> Any:
@@ -217,7 +221,15 @@ class Work:
         with CodeOnThread(level.job), self._around(step):
             called = self._call_on_loop(step) if _begins_tasks(self._function) else self._call_on_thread(step)
             result = self._awaited(level, step, called, timeout)
+        if (holders := self._holders()) and (loss := open_writes.problem(step.name, holders)):
+            raise Unstorable(loss)
         return self.encoded(step, result, results)
+
+    def _holders(self) -> open_writes.Holders:
+        """The transaction of a turn commits with its step."""
+        if self.kind != "function":
+            return []
+        return open_writes.holders_of(self._function, (*self._values, *self._names.values()))
 
     def _around(self, step: _quark.OpenStep) -> contextlib.AbstractContextManager[None]:
         """Returns the silo's ``around`` for an attempt. A call has it in the actor that is called."""

@@ -1,0 +1,67 @@
+"""The sets that steps return. Each process hashes text in its own way, so a loop over a plain one would take another
+course on each worker.
+"""
+
+from collections.abc import Iterator
+from typing import Any, Callable
+from uuid import UUID
+
+_OPERATIONS = ("copy", "union", "intersection", "difference", "symmetric_difference")
+_OPERATORS = tuple(f"__{side}{name}__" for side in ("", "r") for name in ("or", "and", "sub", "xor"))
+
+
+class _InOrder:
+    """Has the order of its items' texts."""
+
+    plain: Any
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(sorted(self.plain.__iter__(self), key=repr))
+
+    def __repr__(self) -> str:
+        return repr(self.plain(self))
+
+
+class _Set(_InOrder, set[Any]):
+    plain = set
+    _to_pop: Iterator[Any] = iter(())
+
+    def pop(self) -> Any:
+        while self:
+            for item in filter(self.__contains__, self._to_pop):
+                self.remove(item)
+                return item
+            self._to_pop = iter(self)
+        return super().pop()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (list(self),)
+
+
+class _FrozenSet(_InOrder, frozenset[Any]):
+    plain = frozenset
+
+
+_ORDERED: dict[type, Any] = {set: _Set, frozenset: _FrozenSet}
+
+
+def in_one_order(value: Any) -> Any:
+    """Returns any other value as it is, and also a set whose items have the same hashes everywhere."""
+    ordered = _ORDERED.get(type(value))
+    if ordered is None or all(isinstance(item, (int, float, UUID)) for item in value):
+        return value
+    return ordered(value)
+
+
+def plain_set(value: Any) -> Any:
+    """Returns what is stored for such a set; None for other values."""
+    return value.plain(value) if isinstance(value, _InOrder) else None
+
+
+def _keeping_order(operation: Callable[..., Any]) -> Callable[..., Any]:
+    return lambda *sets: in_one_order(operation(*sets))
+
+
+for _kind in _ORDERED.values():
+    for _name in (*_OPERATIONS, *_OPERATORS):
+        setattr(_kind, _name, _keeping_order(getattr(_kind.plain, _name)))
