@@ -2,7 +2,7 @@
 //! both name the argument and the value.
 
 use std::ffi::c_char;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use pyo3::exceptions::{PyStopIteration, PyTypeError};
@@ -111,9 +111,15 @@ pub(crate) fn time_span(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Durati
         .map_err(|_| raise(value.py(), &Error::invalid(name, seconds, problem)))
 }
 
-/// Like [`time_span`], but a time that has passed counts as zero.
+/// Like [`time_span`], but a time that has passed counts as zero. A number near the Unix time of today is refused.
 pub(crate) fn delay(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Duration> {
+    const NEAR: f64 = 5.0 * 365.0 * 86_400.0;
     let seconds = seconds(name, value, "a number of seconds")?;
+    let today = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+    if (seconds - today).abs() < NEAR && value.extract::<f64>().is_ok() {
+        let problem = "looks like a Unix time, but counts as seconds from now; subtract time.time(), or give a timedelta";
+        return Err(raise(value.py(), &Error::invalid(name, seconds, problem)));
+    }
     if seconds < 0.0 && seconds.is_finite() { Ok(Duration::ZERO) } else { time_span(name, value) }
 }
 
