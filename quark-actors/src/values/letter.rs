@@ -502,6 +502,10 @@ impl Body {
         self.terms.as_ref().is_some_and(|terms| terms.has_chosen_id) || !may_be_made(&task.actor_id)
     }
 
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.is_withdrawn)
+    }
+
     /// Encodes what the row of its job has in no column.
     pub(crate) fn into_stored(self) -> Bytes {
         Self { method: String::new(), encoding: String::new(), arguments: Bytes::new(), ..self }

@@ -123,6 +123,11 @@ impl Start {
         Self { is_committed: true, ..self }
     }
 
+    /// Has the admission of a task cancel the job that it comes to.
+    pub(crate) fn withdraw(&mut self) {
+        self.body.terms.iter_mut().for_each(|terms| terms.is_withdrawn = terms.is_task);
+    }
+
     pub(crate) fn take_trace_of(&mut self, other: &Self) {
         self.body.correlation_id.clone_from(&other.body.correlation_id);
         self.body.traceparent.clone_from(&other.body.traceparent);
@@ -185,7 +190,7 @@ impl Start {
             Way::InLine | Way::Incomplete => false,
             Way::Arrival => true,
             Way::FromRun => body.is_task() && (self.has_chosen_id() || body.has_delay()),
-            Way::Together => self.has_chosen_id(),
+            Way::Together => self.has_chosen_id() || body.is_withdrawn(),
             Way::Alone => self.has_chosen_id() && terms.is_some_and(concerns_others),
         }
     }

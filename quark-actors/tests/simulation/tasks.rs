@@ -18,8 +18,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::{join_all, try_join_all};
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use quark_actors::catalog::Admin;
 use quark_actors::host::{Options, TaskSlots};
 use quark_actors::jobs::{IfExists, JobError, JobHandle, Jobs};
@@ -390,8 +390,8 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
     let checks = checks
         .into_iter()
         .map(|(name, check)| check.inspect(move |_| waiting.lock().unwrap().retain(|other| *other != name)));
-    let problem = match timeout(crate::LIMIT, try_join_all(checks)).await {
-        Ok(Ok(_)) => return,
+    let problem = match timeout(crate::LIMIT, try_join_all(checks).and_then(|_| starter.withdraw())).await {
+        Ok(Ok(())) => return,
         Ok(Err(problem)) => problem,
         Err(_) => {
             let open = starter.open().await;

@@ -24,6 +24,7 @@ from ._runtime import configuration
 from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
 from ._sql import joining, replays, stand_in, turns, writes
+from ._sql.cancellations import Cancellation
 from ._sql.outbox import Batch, Message, without_transaction
 from ._sql.signals import Signal
 from ._sql.statements import Statement
@@ -297,9 +298,13 @@ def _flush_and_execute(session: Session, statement: Statement) -> Any:
     return _execute(session, statement)
 
 
-def _flush_and_send(session: Session, message: Union[Message, Batch]) -> Any:
+def _flush_and_send(session: Session, message: Union[Message, Batch, Cancellation]) -> Any:
     session.flush()
-    return _send_blocking(session, message)
+    if not isinstance(message, Cancellation):
+        return _send_blocking(session, message)
+    if (pending := _pending(session)) is not None:
+        return pending.withdraw(message)
+    return message.send(functools.partial(_execute, session))
 
 
 def _check_not_lost(session: Session) -> None:

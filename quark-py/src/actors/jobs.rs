@@ -201,9 +201,15 @@ impl Jobs {
         Self(store.map_or_else(|| self.0.clone(), |store| self.0.clone().or_in_store(&store.0)))
     }
 
-    /// Stores what a transaction on another database has committed. Blocks.
-    fn store_all<'py>(&self, py: Python<'py>, requests: starts::Committed<'py>) -> Reply<'py> {
-        let (all, starts) = (self.0.clone(), starts::committed(py, requests)?);
+    /// Stores what a transaction on another database has committed, which has also `cancelled` the jobs with these ids. Blocks.
+    fn store_all<'py>(
+        &self,
+        py: Python<'py>,
+        requests: starts::Committed<'py>,
+        cancelled: Vec<String>,
+    ) -> Reply<'py> {
+        let (all, mut starts) = (self.0.clone(), starts::committed(py, requests)?);
+        starts.withdraw(&cancelled.into_iter().map(|id| id.parse()).collect::<Result<_, _>>().or_raise(py)?);
         ask(py, None, async move { all.start_many(&starts).await }, |py, _| Ok(py.None()))
     }
 

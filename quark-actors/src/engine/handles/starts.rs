@@ -4,7 +4,7 @@
 //! 2. **The starts of one task and id keep their order.** All others that fit into a commit are sent at once.
 //! 3. **What a transaction has committed is stored as far as it can be.** A start that is refused holds up no other.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
@@ -86,6 +86,11 @@ impl Starts {
         self.all.push(start.after_commit());
         self.kind = Kind::Committed;
         Ok(())
+    }
+
+    /// Notes that such a transaction has also cancelled these jobs, so that none of its starts for them runs.
+    pub fn withdraw(&mut self, jobs: &HashSet<JobId>) {
+        self.all.iter_mut().filter(|start| jobs.contains(start.id())).for_each(Start::withdraw);
     }
 
     /// Lets the ids that this thread makes differ from those of the process from which it was forked, and of that one's other children.

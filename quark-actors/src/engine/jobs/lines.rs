@@ -241,7 +241,9 @@ pub(crate) async fn plan_start(
     is_known: bool,
     wake: Wake<'_>,
 ) -> Result<(Rows, JobId)> {
-    if job.body().if_exists() != IfExists::Queue {
+    if job.body().is_withdrawn() {
+        return Ok((job.started(Way::Arrival).into(), job.id().clone()));
+    } else if job.body().if_exists() != IfExists::Queue {
         take_in(link, job.actor(), wake).await?;
     } else if job.predecessor().is_some() {
         // The verdict of its predecessor could have the start refused, and only a start that may meet other jobs is planned again.

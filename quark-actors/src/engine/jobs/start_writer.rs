@@ -114,7 +114,7 @@ impl<'a> StartWriter<'a> {
         let (now, are_tasks) = (link.now().await?.shown, starts.iter().all(|start| start.body().is_task()));
         let fits_function = are_tasks
             && self.link.transactions().is_some()
-            && starts.iter().all(|start| start.trace() == first.trace());
+            && starts.iter().all(|start| start.trace() == first.trace() && !start.body().is_withdrawn());
         if fits_function {
             link.start_tasks(for_function(starts, Way::Together), now).await?;
         } else {

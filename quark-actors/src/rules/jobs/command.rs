@@ -240,6 +240,7 @@ fn run_again(job: &StoredJob, entries: Option<&Entries>, now: SystemTime) -> Row
         terms.set_delay(due.duration_since(now).unwrap_or_default());
         terms.clear_expiry();
         terms.predecessor.clear();
+        terms.is_withdrawn = false;
     }
     let id = job.journal().id_of("again", &StepPath::default());
     let sender = Some(job.row().start.sender.clone()).filter(Queue::has_undos).unwrap_or(Queue::OUTSIDE);

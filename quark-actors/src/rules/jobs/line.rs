@@ -15,6 +15,7 @@
 //!     of a successor requires that its predecessor has got no verdict since it was read, so that none passes between the two.
 //! 11. **One read of a line serves many commits**, as long as each is stored. All of them decide as of the time of that read.
 //! 12. **A start leads to the last job that fits**, so it reads each stage from its end, and only as far as such a job.
+//! 13. **A start that its own transaction has cancelled is an arrival**, whose admission cancels the job that it comes to.
 
 mod members;
 
@@ -158,7 +159,14 @@ impl Line {
     pub(crate) fn apply(&mut self, job: &StoredJob, command: &Command<'_>) -> Result<JobId, Skipped> {
         match command {
             Command::Start { is_known } => return Ok(self.start(job, *is_known)),
-            Command::Admit(keep_jobs) => return Ok(self.admit(job, *keep_jobs)),
+            Command::Admit(keep_jobs) => {
+                let runs = self.admit(job, *keep_jobs);
+                if job.body().is_withdrawn() {
+                    self.rows.push(verdicts::cancelled(&runs, verdicts::BY_CALLER));
+                    self.jobs.remove(&runs);
+                }
+                return Ok(runs);
+            }
             Command::Change(change) => {
                 self.rows.append(change.rows(job, &Vec::from_iter(self.jobs.all().cloned()), self.now)?);
             }

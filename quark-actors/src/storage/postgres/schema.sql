@@ -1922,6 +1922,22 @@ CREATE OR REPLACE FUNCTION quark.start_prepared(cl text, starts quark.new_start[
         coalesce(nullif(current_setting('role'), 'none'), session_user));
 END $$;
 
+-- Has the admission of a task that this transaction has started cancel the job that it comes to. All may call it, because it changes no
+-- row that others can see: one whose writer is still in progress is visible only to that writer.
+CREATE OR REPLACE FUNCTION quark.withdraw(cl text, a_type text, a_id text, its_id text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE own int8 := txid_current(); found_row record;
+BEGIN
+    -- A savepoint writes with a later id than its transaction, and `xmin` has only the lower 32 bits of that.
+    SELECT ctid, (xmin::text::int8 - own) & 4294967295 AS later INTO found_row FROM quark.job
+    WHERE job = decode(its_id, 'hex') AND cluster = cl AND type = a_type AND id = a_id AND is_task AND version IS NULL;
+    IF (CASE WHEN found_row.later < 2147483648 THEN txid_status(own + found_row.later) END) = 'in progress' THEN
+        -- The field 25 of the terms.
+        UPDATE quark.job SET stage = 'delayed', is_delayed = true, is_first = false, wakes = 0, body = body || quark.bytes_field(14, '\xc80101')
+        WHERE ctid = found_row.ctid;
+    END IF;
+END $$;
+
 -- Stores one start of a documented function, and returns the id of its job. `terms` is from `terms_field`, and `more_terms` are the fields
 -- that this does not write. `has_times` says that they have one, such as the expiry that the last two arguments repeat.
 CREATE OR REPLACE FUNCTION quark.start_one(cl text, is_task bool, is_tracked bool, a_type text, a_id text, method text, its_encoding text,
@@ -2412,8 +2428,8 @@ RETURNS text LANGUAGE sql STRICT AS $$
         ' WHERE type = %L AND data IS NOT NULL', name, CASE WHEN as_json THEN '->' ELSE '->>' END, field, type)
 $$;
 
--- A database may close new functions to PUBLIC. The first checks its caller itself, and the second only changes a setting.
-GRANT EXECUTE ON FUNCTION quark.start_prepared, quark.commit_durably TO PUBLIC;
+-- A database may close new functions to PUBLIC. The first checks its caller itself, and the others change only its own transaction.
+GRANT EXECUTE ON FUNCTION quark.start_prepared, quark.withdraw, quark.commit_durably TO PUBLIC;
 
 ---------------------------------------------------------------- Privileges
 

@@ -116,6 +116,9 @@ pub(crate) struct Terms {
     /// The id of the message of the job that has started its own task and id with these terms, or empty.
     #[prost(string, tag = "24")]
     pub(crate) predecessor: String,
+    /// The transaction of the start has also cancelled it. `quark.withdraw` in the schema of PostgreSQL sets this too.
+    #[prost(bool, tag = "25")]
+    pub(crate) is_withdrawn: bool,
 }
 
 /// Rounds up, so that nothing happens early.

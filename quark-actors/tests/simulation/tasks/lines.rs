@@ -1,8 +1,10 @@
 //! One task and id that is started in every way, with every `if_exists`. Each start has a piece of its own, so the runs show its fate.
 
+use std::time::Duration;
+
 use futures_util::future::try_join_all;
 use quark_actors::ActorRef;
-use quark_actors::jobs::{IfExists, Starts};
+use quark_actors::jobs::{IfExists, JobError, Starts};
 use quark_actors::messages::Letter;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -145,6 +147,32 @@ impl Starter<'_> {
         }
         let starts = &starts;
         self.through_any_store(|jobs| async move { jobs.start_many(starts).await }).await;
+    }
+
+    /// Commits a start that its transaction has cancelled, and dies before the cancellation itself.
+    pub(super) async fn withdraw(&self) -> Result<(), String> {
+        let [old, new] = [(); 2].map(|()| self.book.add(|piece| piece.is_task = false));
+        let order = |piece, term| Order { id: "withdrawn".to_owned(), piece, term }.letter();
+        let waiting = self.start(order(old, Term::Queue).delay(Duration::from_secs(86_400))).await?;
+        let (term, key) =
+            (pick(&[Term::Queue, Term::Skip, Term::Replace]), one_in(2).then(|| new.to_string()));
+        let single = Starts::single(order(new, term), key.clone(), true).expect("it is valid");
+        let (id, mut starts) = (single.ids().next().expect("it has one"), Starts::default());
+        starts.add_committed(order(new, term), key, id, true).expect("it is valid");
+        starts.withdraw(&[id.clone()].into());
+        let starts = &starts;
+        self.through_any_store(|jobs| async move { jobs.start_many(starts).await }).await;
+        let result = self.jobs[1].job(id.clone()).result::<usize>(None).await;
+        let has_met = insist(|| waiting.info()).await.is_ok_and(|info| info.ended.is_some());
+        drop(insist(|| waiting.cancel()).await);
+        let has_begun = self.book.pieces.lock().unwrap()[new].began().is_some();
+        let is_cancelled = matches!(result.as_ref().map_err(JobError::of), Err(Some(JobError::Cancelled)));
+        if has_begun || !is_cancelled || has_met != (term != Term::Queue) {
+            return Err(format!(
+                "a withdrawn start with {term:?} has ended with {result:?}; has met: {has_met}"
+            ));
+        }
+        Ok(())
     }
 
     async fn in_bulk(&self, orders: &[Order]) {

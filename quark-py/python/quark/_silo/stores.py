@@ -13,6 +13,7 @@ from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
 from .._sql import eager_store, stand_in
+from .._sql.cancellations import Cancellation
 from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
 from .._sql.statements import Execute
@@ -129,8 +130,8 @@ class Framework(Protocol):
     def started(self) -> list[str]:
         """Returns the ids of the jobs that the running transaction has started."""
 
-    def after_commit(self, work: Callable[[], object]) -> None:
-        """Has it done after the commit of that transaction."""
+    def cancel(self, cancellation: Cancellation) -> None:
+        """Cancels one of those, if that transaction commits."""
 
     def at_commit(self, work: Callable[[], object], hand_in: Callable[[Execute], None]) -> None:
         """Has blocking work done after the commit of the running transaction, or at once without one.

@@ -2,9 +2,13 @@
 
 import contextlib
 from collections.abc import Iterator
-from typing import Any, Callable
+from typing import TYPE_CHECKING, Any, Callable
 
 from .._runtime import logging
+from .cancellations import Cancellation
+
+if TYPE_CHECKING:
+    from .turns import Open
 
 #: Takes whether it is awaited.
 Work = Callable[[bool], Any]
@@ -17,6 +21,7 @@ class AfterCommit:
         self._method = method
         self._kept: list[Work] = []
         self._started: list[str] = []
+        self._cancelled: list[Cancellation] = []
         self._is_confirmed = False
 
     def keep(self, work: Work) -> None:
@@ -25,28 +30,36 @@ class AfterCommit:
     def note_start(self, job: str) -> None:
         self._started.append(job)
 
+    def note_cancellation(self, cancellation: Cancellation) -> None:
+        """It is sent just before the commit, because only there can any thread's one use the connection."""
+        self._cancelled.append(cancellation)
+
     def started(self) -> list[str]:
         """Returns the ids of the jobs that nobody else can see yet."""
         return list(self._started)
 
     def begin_savepoint(self) -> Callable[[], None]:
         """Returns the function to call if the savepoint that begins now is rolled back."""
-        kept, started = len(self._kept), len(self._started)
+        kept, started, cancelled = len(self._kept), len(self._started), len(self._cancelled)
 
         def rolled_back() -> None:
-            del self._kept[kept:], self._started[started:]
+            del self._kept[kept:], self._started[started:], self._cancelled[cancelled:]
 
         return rolled_back
 
-    def confirm(self, check: Callable[[], Any]) -> None:
+    def confirm(self, transaction: "Open") -> None:
         """Comes just before the COMMIT. After a statement has failed, that would roll back without an error."""
         if self._kept:
-            check()
+            transaction.check()
+        for cancellation in self._cancelled:
+            transaction.send(cancellation)
         self._is_confirmed = True
 
-    async def confirm_async(self, check: Callable[[], Any]) -> None:
+    async def confirm_async(self, transaction: "Open") -> None:
         if self._kept:
-            await check()
+            await transaction.check()
+        for cancellation in self._cancelled:
+            await transaction.send(cancellation)
         self._is_confirmed = True
 
     def run(self) -> None:

@@ -19,6 +19,8 @@ class Held(NamedTuple):
     send: Optional[Callable[[], object]] = None
     #: Returns False if its transaction was rolled back.
     holds: Callable[[], bool] = lambda: True
+    #: It cancels its job, whose start may be held too.
+    withdraws: bool = False
 
 
 #: By the name of each open test cluster.
@@ -131,7 +133,8 @@ def send_held(cluster: str) -> None:
             continue
         while held and held[0].send is None:
             starts.append(held.pop(0))
-        jobs_of(cluster).store_all([one.request for one in (first, *starts) if one.holds()])
+        cancelled = [one.job for one in list(held) if one.job and one.withdraws and one.holds()]
+        jobs_of(cluster).store_all([one.request for one in (first, *starts) if one.holds()], cancelled)
 
 
 def send_held_in_test() -> None:

@@ -226,7 +226,7 @@ class _PlainCall:
         with (self._source.begin_plain or self._source.begin)(self._origin) as transaction:
             with self._entered(transaction), transaction.around():
                 result = self._work()
-            self._after_commit.confirm(transaction.check)
+            self._after_commit.confirm(transaction)
         self._after_commit.run()
         return result
 
@@ -238,7 +238,7 @@ class _PlainCall:
         async with cast(Any, self._source.begin_async)(self._origin) as transaction:
             with self._entered(transaction):
                 result = await self._work()
-            await self._after_commit.confirm_async(transaction.check)
+            await self._after_commit.confirm_async(transaction)
         await self._after_commit.run_async()
         return result
 
@@ -351,7 +351,7 @@ class _Call:
                             transaction.execute(_BEGIN)
                     with self._in_method(), transaction.around():
                         result = requests.call_on_thread(self._work, self._name)
-                    self._after_commit.confirm(transaction.check)
+                    self._after_commit.confirm(transaction)
                     _meet_arrivals(None)
                     if joined:
                         with explained():
@@ -417,7 +417,7 @@ class _Call:
                             await transaction.execute(_BEGIN)
                     with self._in_method():
                         result = await self._work()
-                    await self._after_commit.confirm_async(transaction.check)
+                    await self._after_commit.confirm_async(transaction)
                     if (meeting := _meet_arrivals(bridge())) is not None:
                         await wait_for(meeting)
                     if joined:

@@ -14,6 +14,7 @@ from .._runtime.types import Seconds
 from .._silo import stores
 from .._silo.stores import Location
 from .._sql import stand_in, turns, uncommitted
+from .._sql.cancellations import Cancellation
 from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
@@ -67,10 +68,12 @@ class TaskHandle(JobHandle[_Result]):
     def cancel(self) -> Any:
         if not self._is_uncommitted():
             return eager.after(self._location, self._is_awaited, super().cancel())
+        cancellation = Cancellation(self.id, self._location.cluster, lambda: self._find().cancel(None, current.get()))
         if (running := turns.running_transaction()) is not None and running.open.framework is None:
+            running.after_commit.note_cancellation(cancellation)
             running.after_commit.keep(lambda is_awaited: asked(is_awaited, self._find().cancel))
         elif (framework := signalling.running_framework()) is not None:
-            framework.after_commit(lambda: self._find().cancel(None, current.get()))
+            framework.cancel(cancellation)
         return self._known(None)
 
     def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Any:

@@ -13,6 +13,7 @@ from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import logger
 from .._silo import stores
 from .._sql import stand_in
+from .._sql.cancellations import Cancellation
 from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
 from . import eager
@@ -36,6 +37,7 @@ class Pending:
         self._requests: list[_Request] = []
         self._messages: list[tuple[_Request, stores.Location, Message]] = []
         self._signals: list[tuple[_Request, Signal]] = []
+        self._cancelled: list[tuple[_Request, str]] = []
         #: For each open savepoint that began after the first request, the number of requests before it.
         self._savepoints: list[int] = []
 
@@ -72,6 +74,14 @@ class Pending:
             self._signals.append((request, signal))
         return True
 
+    def withdraw(self, cancellation: Cancellation) -> None:
+        """Keeps one of its starts from running."""
+        self._requests.append(request := _Request())
+        if (test := stand_in.current()) is not None:
+            stand_in.hold(test, cancellation.held()._replace(holds=lambda: not request.is_rolled_back))
+        else:
+            self._cancelled.append((request, cancellation.job))
+
     def started(self) -> list[str]:
         """Returns the ids of the jobs that a signal can reach, although they are not stored yet."""
         own = [request.job for request in self._requests if request.job and not request.is_rolled_back]
@@ -100,8 +110,9 @@ class Pending:
         for request, location, message in self._messages:
             if not request.is_rolled_back:
                 by_store.setdefault(location, []).append(message)
+        cancelled = [job for request, job in self._cancelled if not request.is_rolled_back]
         for location, messages in by_store.items():
-            _log_failure(functools.partial(_store_all, location, messages))
+            _log_failure(functools.partial(_store_all, location, messages, cancelled))
         for request, signal in self._signals:
             if not request.is_rolled_back:
                 _log_failure(signal.send_after_commit)
@@ -116,8 +127,8 @@ def _location(message: Message) -> stores.Location:
     return location._replace(cluster=message.cluster_name(location.cluster))
 
 
-def _store_all(location: stores.Location, messages: list[Message]) -> None:
-    location.jobs().store_all([message.request() for message in messages])
+def _store_all(location: stores.Location, messages: list[Message], cancelled: list[str]) -> None:
+    location.jobs().store_all([message.request() for message in messages], cancelled)
 
 
 def _log_failure(work: Callable[[], object]) -> None:

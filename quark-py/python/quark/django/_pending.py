@@ -12,8 +12,12 @@ from django.db import transaction
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import logger
 from .._sql import joining
+from .._sql.cancellations import Cancellation
 from .._sql.outbox import Message
 from . import _internals
+
+#: Takes the messages of a transaction, and the ids of the jobs that it has cancelled.
+Store = Callable[[list[Message], list[str]], None]
 
 
 class Started:
@@ -84,7 +88,7 @@ class _ServerTransaction:
 class _Batch:
     """The hook that stores the requests of one transaction."""
 
-    def __init__(self, connection: Any, store: Callable[[list[Message]], None]) -> None:
+    def __init__(self, connection: Any, store: Store) -> None:
         self.transaction = _ServerTransaction(connection)
         self._store = store
         self._messages: list[Message] = []
@@ -98,7 +102,8 @@ class _Batch:
     def __call__(self) -> None:
         if (self._messages or self._signals) and self.transaction.was_rolled_back():
             return joining.warn_of_abort("an inner transaction.atomic()")
-        for work in (lambda: self._store(self._messages[::-1]), *reversed(self._signals)):
+        cancelled = [one.job for one in self._signals if isinstance(one, Cancellation)]
+        for work in (lambda: self._store(self._messages[::-1], cancelled), *reversed(self._signals)):
             try:
                 work()
             except QuarkError as error:
@@ -123,7 +128,7 @@ class _Request:
         self.batch.take(self._request)
 
 
-def keep(connection: Any, request: Any, store: Callable[[list[Message]], None]) -> None:
+def keep(connection: Any, request: Any, store: Store) -> None:
     """Has a message stored with the others of the open transaction, or a function called after that."""
     if not _internals.has_known_hooks(connection):
         alone = _Batch(connection, store)

@@ -15,6 +15,7 @@ from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._silo import stores
 from .._silo.stores import Location
 from .._sql import joining, stand_in, turns
+from .._sql.cancellations import Cancellation
 from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
 from .._sql.statements import Execute, Statement
@@ -159,8 +160,21 @@ class Django:
         """Returns the ids of the jobs that the running transaction has started."""
         return _pending.started(connections[_settings.database()])
 
+    def cancel(self, cancellation: Cancellation) -> None:
+        """Cancels one of those."""
+        connection = connections[_settings.database()]
+        if _is_held(connection):
+            _test_cases.hold(lambda cluster: cancellation.held())
+            _eager.run_at_commit(connection, [])
+        elif (test := stand_in.current()) is not None:
+            transaction.on_commit(functools.partial(stand_in.hold, test, cancellation.held()), connection.alias)
+        else:
+            if _is_on_server(connection):
+                cancellation.send(functools.partial(_execute, connection.alias))
+            self.after_commit(cancellation)
+
     def after_commit(self, work: Callable[[], object]) -> None:
-        """Has it done once those are stored."""
+        """Has it done once the starts of the running transaction are stored."""
         connection = connections[_settings.database()]
         if _is_held(connection):
             _test_cases.hold(lambda cluster: stand_in.Held(None, None, work))
@@ -310,7 +324,7 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
     if _has_transaction(connection):
         _pending.keep(connection, message, _store)
     else:
-        transaction.on_commit(functools.partial(_store, [message]), using=connection.alias)
+        transaction.on_commit(functools.partial(_store, [message], []), using=connection.alias)
     return message.id
 
 
@@ -356,10 +370,10 @@ def _has_schema(connection: Any) -> bool:
     return _settings.has_one_transaction() and bool(_execute(connection.alias, Statement("SELECT to_regclass('quark.message')")))
 
 
-def _store(messages: list[Message]) -> None:
+def _store(messages: list[Message], cancelled: list[str]) -> None:
     """Has a store of its own take what a transaction has sent. That tells workers of tasks, but not silos of other work."""
     for some in filter(None, ([one for one in messages if _is_eager(one) == is_eager] for is_eager in (True, False))):
-        _jobs_for(some[0]).store_all([one.request() for one in some])
+        _jobs_for(some[0]).store_all([one.request() for one in some], cancelled)
     actors = {message.letter[:2] for message in messages if not message.is_task}
     for actor in actors if actors and _settings.membership() else ():
         with contextlib.suppress(QuarkError):

@@ -1,0 +1,36 @@
+"""The cancellation of a job within the transaction that starts it.
+
+The start is *withdrawn* before any worker can see it, so its code never begins. The cancellation itself follows the
+commit, because a repeated key may have named a job that was there before.
+"""
+
+from typing import Any, Callable
+
+from .. import _quark
+from . import eager_store, stand_in
+from .statements import Execute, Statement
+
+
+class Cancellation:
+    """`cancel` blocks, and is what follows the commit."""
+
+    def __init__(self, job: str, cluster: str, cancel: Callable[[], object]) -> None:
+        self.job, self._cluster, self._cancel = job, cluster, cancel
+
+    def __call__(self) -> object:
+        return self._cancel()
+
+    def send(self, execute: Execute) -> Any:
+        """Withdraws a start that is stored in a transaction of PostgreSQL, or that a test holds in its place."""
+        if (test := stand_in.current() or eager_store.for_driver()) is not None:
+            return stand_in.hold(test, self.held())
+        values = (self._cluster, *_quark.actor_of_job(self.job), self.job.rpartition(":")[2])
+        return execute(Statement("SELECT quark.withdraw({}, {}, {}, {})", values))
+
+    async def send_async(self, execute: Execute) -> None:
+        if (sent := self.send(execute)) is not None:
+            await sent
+
+    def held(self) -> stand_in.Held:
+        """Returns it as a test cluster keeps it."""
+        return stand_in.Held(self.job, None, self, withdraws=True)
