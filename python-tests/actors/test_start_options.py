@@ -308,7 +308,7 @@ async def test_the_policy_of_a_task_without_a_limit_decides_about_that_of_a_star
         ({"delay": datetime(2030, 1, 1)}, quark.InvalidArgumentError, r"delay=datetime.*needs a time zone"),
         ({"expires": datetime(2030, 1, 1)}, quark.InvalidArgumentError, r"expires=datetime.*needs a time zone"),
         ({"delay": time.time() + 60}, quark.InvalidArgumentError, r"delay=\d+.*looks like a Unix time"),
-        ({"expires": int(time.time())}, quark.InvalidArgumentError, r"expires=\d+.*looks like a Unix time"),
+        ({"expires": int(time.time() * 1000)}, quark.InvalidArgumentError, r"expires=\d+.*looks like a Unix time"),
         ({"expires": -1}, quark.InvalidArgumentError, "expires=0: must be above 0"),
         ({"expires": "soon"}, TypeError, "expires='soon'"),
         ({"expires": PAST, "delay": PAST}, quark.InvalidArgumentError, "expires=2020.*must be later than the end"),

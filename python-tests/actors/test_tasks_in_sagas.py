@@ -1,6 +1,7 @@
 """Tasks as the children and undos of a saga, and what operators may do to them."""
 
 import asyncio
+import threading
 
 import pytest
 
@@ -228,6 +229,48 @@ async def test_an_undo_that_is_a_dead_letter_is_not_erased(quark_cluster, cluste
             await asyncio.to_thread(Admin(quark_cluster.url, cluster_name).forget, "Bank", "main")
 
 
+@pytest.mark.parametrize("asks", [False, True])
+async def test_a_retry_repeats_the_step_of_a_cancelled_child_only_if_that_has_seen_its_cancellation(
+    quark_cluster, cluster_name, asks
+):
+    has_begun, may_end, is_broken = threading.Event(), threading.Event(), True
+
+    def transfer() -> None:
+        has_begun.set()
+        assert may_end.wait(LIMIT)
+        runs.append("half" if asks and quark.current_request().is_abandoned else "paid")
+
+    def check() -> None:
+        assert has_begun.wait(LIMIT)
+        if is_broken:
+            raise KeyError("bug")
+
+    @quark.task
+    async def child() -> None:
+        await repay.astart("before")
+        await asyncio.gather(quark.step("transfer", transfer), open_when_cancelled())
+
+    async def open_when_cancelled() -> None:
+        try:
+            await asyncio.to_thread(may_end.wait, LIMIT)
+        finally:
+            may_end.set()
+
+    @quark.task(retry=ONCE)
+    async def parent() -> None:
+        await asyncio.gather(quark.step("pay", child), quark.step("check", check))
+
+    async with quark_cluster.silo("a", tasks=[parent, child, repay], cluster=cluster_name):
+        job = await parent.astart()
+        with pytest.raises(quark.QuarkError, match="bug"):
+            await quark_cluster.settle()
+        is_broken = False
+        assert (await asyncio.to_thread(Admin(quark_cluster.url, cluster_name).jobs("parent").retry)).done == 1
+        await job.result(LIMIT)
+        await quark_cluster.settle()
+    assert sorted(runs) == (["before", "before", "half", "paid"] if asks else ["before", "paid"])
+
+
 async def test_an_undo_joins_no_other_job(quark_cluster):
     @quark.task
     async def buy() -> None:
@@ -271,10 +314,10 @@ async def test_the_parent_of_an_undone_child_is_run_again_unless_another_has_suc
         ("has a child with an undo", "was not undone"),
         ("is forgotten", "is forgotten"),
         ("is undone by its parent", None),
-        ("has no undo", None),
+        ("has no undo", "was not undone"),
     ],
 )
-async def test_run_again_needs_force_to_repeat_a_child_whose_undo_was_not_sent(
+async def test_run_again_needs_force_to_repeat_a_child_that_was_not_undone(
     quark_cluster, cluster_name, child, obstacle
 ):
     @quark.task

@@ -19,7 +19,7 @@ from support import LIMIT, until
 runs = []
 
 
-@quark.task
+@quark.task(name="withdrawn_mail")
 def mail(text: str) -> None:
     runs.append(text)
 
@@ -53,6 +53,7 @@ def dies_at_commit(monkeypatch):
 def start_and_cancel(savepoint):
     jobs = [mail.using(**options).start(name) for name, options in STARTS.items()]
     kept = mail.start("kept")
+    jobs.append([mail.using(idempotency_key="twice").start("twice") for _ in range(2)][1])
     with savepoint():
         jobs.append(mail.start("in a savepoint"))
     for job in jobs:
@@ -169,3 +170,10 @@ def test_django_commits_the_cancellation_with_its_start(shop, engine):
     shop.write({"shop/tasks.py": TASKS})
     shop.migrate()
     assert shop.view(VIEW).splitlines() == ["kept", "cancelled"]
+
+
+def test_a_view_that_cannot_reach_the_tables_of_the_store_gets_no_error(shop):
+    shop.write({"shop/tasks.py": TASKS})
+    shop.migrate()
+    refusal = '"_find", side_effect=quark.StorageUnavailableError("permission denied"))'
+    assert shop.view(VIEW.replace('"_find")', refusal)).splitlines() == ["kept", "cancelled"]

@@ -1,7 +1,7 @@
-"""No step is stored while its rows wait for a later commit."""
+"""No step is stored while its own changes wait for a later commit of SQLAlchemy."""
 
+import asyncio
 import contextlib
-import sqlite3
 
 import pytest
 import sqlalchemy
@@ -11,8 +11,7 @@ import quark
 from drivers import database, driver, server  # noqa: F401
 from support import LIMIT
 
-READ, WRITE = "SELECT count(*) FROM invoice", "INSERT INTO invoice VALUES ('ann', 1, 1)"
-PROBLEM = "the step 'write' has returned while its .* has changes that are not committed"
+PROBLEM = "the step 'work' has left changes in an open transaction of SQLAlchemy"
 
 
 class Base(orm.DeclarativeBase): ...
@@ -21,26 +20,22 @@ class Base(orm.DeclarativeBase): ...
 class Invoice(Base):
     __tablename__ = "invoice"
     item: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    number: orm.Mapped[int] = orm.mapped_column(default=0)
 
 
-class Invoices:
-    def __init__(self, session):
-        self.session = session
-
-    def add(self):
-        self.session.add(Invoice(item=1))
+def insert(item):
+    return sqlalchemy.insert(Invoice).values(item=item)
 
 
-def execute(connection, sql):
-    return connection.execute(sqlalchemy.text(sql) if "Session" in type(connection).__name__ else sql)
-
-
-def run(connection, sql):
-    execute(connection, sql)
-
-
-async def run_async(connection, sql):
-    await execute(connection, sql)
+@pytest.fixture(params=["postgres", "sqlite"])
+def engine(request, database, tmp_path):
+    urls = {"postgres": "postgresql+psycopg:" + database.url.partition(":")[2], "sqlite": f"sqlite:///{tmp_path}/db"}
+    engine = sqlalchemy.create_engine(urls[request.param])
+    Base.metadata.create_all(engine)
+    with engine.begin() as connection:
+        connection.execute(insert(1))
+    yield engine
+    engine.dispose()
 
 
 async def result_of(quark_cluster, function):
@@ -49,57 +44,93 @@ async def result_of(quark_cluster, function):
         return await (await task.astart()).result(LIMIT)
 
 
-@pytest.mark.parametrize(
-    "driver", ["Psycopg", "AsyncPsycopg", "Asyncpg", "SqlAlchemy", "AsyncSqlAlchemy"], indirect=True
-)
-async def test_a_step_fails_if_it_has_written_in_the_transaction_of_its_job(database, driver, quark_cluster):
+def inserts(session, row):
+    session.execute(insert(2))
+
+
+def adds(session, row):
+    session.add(Invoice(item=2))
+
+
+def changes_its_argument(session, row):
+    row.number = 5
+
+
+def changes_what_it_has_read(session, row):
+    session.scalars(sqlalchemy.select(Invoice)).one().number = 5
+
+
+def ends_a_savepoint(session, row):
+    with session.begin_nested():
+        inserts(session, row)
+
+
+def commits_and_reads(session, row):
+    session.add(invoice := Invoice(item=7))
+    session.commit()
+    return invoice.item
+
+
+def locks(session, row):
+    session.scalars(sqlalchemy.select(Invoice).with_for_update()).all()
+
+
+def finds_no_row(session, row):
+    session.execute(sqlalchemy.delete(Invoice).where(Invoice.item == 99))
+
+
+def rolls_a_savepoint_back(session, row):
+    with contextlib.suppress(sqlalchemy.exc.IntegrityError), session.begin_nested():
+        inserts(session, row)
+        session.execute(insert(1))
+
+
+def in_session(bind, work):
     def order():
-        with driver.transaction() as [connection]:
-            quark.step("read", run, connection, READ).blocking()
-            quark.step("write", run, connection, WRITE).blocking()
+        with orm.Session(bind) as session:
+            quark.step("work", work, session, session.get(Invoice, 1)).blocking()
 
-    async def order_async():
-        async with driver.transaction() as connection:
-            await quark.step("read", run_async, connection, READ)
-            await quark.step("write", lambda: run_async(connection, WRITE))
-
-    with pytest.raises(quark.JobFailed, match=PROBLEM):
-        await result_of(quark_cluster, order_async if driver.is_async else order)
-    assert database.invoices() == []
+    return order
 
 
-async def test_sqlite_and_changes_that_are_not_flushed_count_too(quark_cluster, tmp_path):
-    engine = sqlalchemy.create_engine(f"sqlite:///{tmp_path}/shop.db")
-    Base.metadata.create_all(engine)
-
-    def with_session():
-        with orm.Session(engine) as session:
-            quark.step("write", Invoices(session).add).blocking()
-
-    def with_cursor():
-        with contextlib.closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
-            quark.step("write", run, connection.cursor(), "INSERT INTO invoice VALUES (1)").blocking()
-
-    for function in (with_session, with_cursor):
+async def test_a_step_fails_if_its_changes_are_not_committed(engine, quark_cluster):
+    ways = [inserts, adds, changes_its_argument, changes_what_it_has_read]
+    # In sqlite3, a savepoint that comes before any write is a transaction of its own.
+    for work in ways + [ends_a_savepoint] * (engine.name != "sqlite"):
         with pytest.raises(quark.JobFailed, match=PROBLEM):
-            await result_of(quark_cluster, function)
-    engine.dispose()
+            await result_of(quark_cluster, in_session(engine, work))
 
 
-@pytest.mark.parametrize("is_rolled_back", [False, True], ids=["plain", "in the transaction of a test"])
-async def test_a_step_that_commits_and_then_reads_is_stored(database, quark_cluster, is_rolled_back):
-    engine = sqlalchemy.create_engine("postgresql+psycopg:" + database.url.partition(":")[2])
+async def test_a_step_that_leaves_no_change_is_stored(engine, quark_cluster):
+    for work in (commits_and_reads, locks, finds_no_row, rolls_a_savepoint_back):
+        assert await result_of(quark_cluster, in_session(engine, work)) is None
+    autocommit = engine.execution_options(isolation_level="AUTOCOMMIT")
+    assert await result_of(quark_cluster, in_session(autocommit, inserts)) is None
 
-    def add(session):
-        session.add(invoice := Invoice(item=7))
-        session.commit()
-        return invoice.item
 
-    def order():
-        with orm.Session(connection if is_rolled_back else engine) as session:
-            return quark.step("write", add, session).blocking()
-
+async def test_the_transaction_around_a_test_does_not_count(engine, quark_cluster):
     with engine.connect() as connection:
         connection.begin()
-        assert await result_of(quark_cluster, order) == 7
-    engine.dispose()
+        assert await result_of(quark_cluster, in_session(connection, commits_and_reads)) is None
+
+
+@pytest.mark.parametrize("driver", ["AsyncSqlAlchemy"], indirect=True)
+async def test_only_the_step_that_has_written_fails(database, driver, quark_cluster):
+    has_written, is_stored = asyncio.Event(), asyncio.Event()
+
+    async def write(session):
+        await session.execute(insert(2))
+        has_written.set()
+        await is_stored.wait()
+
+    async def beside(session):
+        await quark.step("beside", lambda _: has_written.wait(), session)
+        is_stored.set()
+
+    async def order():
+        async with driver.transaction() as session:
+            await asyncio.gather(quark.step("work", write, session), beside(session))
+
+    with pytest.raises(quark.JobFailed, match=PROBLEM):
+        await result_of(quark_cluster, order)
+    assert database.invoices() == []

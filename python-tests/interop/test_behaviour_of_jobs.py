@@ -92,6 +92,23 @@ async def a_move_lets_a_job_without_steps_end_if_it_cannot_be_interrupted(stage)
     assert stage.runs.take() == ("11" if stage.host.name in ("async", "rust") else "1")
 
 
+@scenario()
+async def a_retry_does_not_repeat_a_step_that_a_cancellation_could_not_interrupt(stage):
+    is_interrupted = stage.host.name in ("async", "rust")
+    job = await quark.start(stage.client.actor("Probe", "ann", timeout=LIMIT).work, f"@step=a={stage.runs},{stage.gate}")
+    await stage.gate.reached()
+    await job.cancel()
+    await stage.run()
+    if not is_interrupted:
+        stage.gate.open()
+    with pytest.raises(quark.JobCancelled):
+        await job.result(LIMIT)
+    stage.gate.open()
+    await asyncio.to_thread(job._find().retry, None, False)
+    await job.result(LIMIT)
+    assert stage.runs.take() == ("11" if is_interrupted else "1")
+
+
 @scenario(attempts=1)
 async def a_retry_runs_the_step_again_that_has_ended_the_job_and_not_one_that_it_has_gone_on_from(stage):
     script = f"@step=a={stage.runs},fail @turn=b=add @step=c={stage.runs},fail fail"

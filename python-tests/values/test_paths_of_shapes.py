@@ -1,6 +1,7 @@
 """A value keeps its types on every path, and whoever does not decode it by its type sees only its JSON."""
 
 import asyncio
+import dataclasses
 import json
 from decimal import Decimal
 
@@ -255,6 +256,17 @@ async def test_a_model_keeps_its_unset_fields_as_any_result(quark_cluster, kind,
         await quark_cluster.advance(hours=2)
         assert await job.result(LIMIT) == [given] * 3
         assert (await own.result(LIMIT)).model_dump(exclude_unset=True) == given
+
+
+@dataclasses.dataclass
+class Command:
+    patch: Patch
+
+
+async def test_a_model_within_a_dataclass_keeps_its_unset_fields_without_an_annotation(quark_cluster):
+    async with quark_cluster.silo("a", tasks=[note]):
+        command = await (await note.astart(Command(Patch(age=3)))).result(LIMIT)
+    assert command.patch.model_fields_set == {"age"}
 
 
 @pytest.mark.parametrize("kind", [set, frozenset])

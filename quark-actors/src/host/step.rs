@@ -173,6 +173,7 @@ impl Step {
         if this.job().code().end_step(&this.key()) {
             this.note_late_end();
         }
+        this.keep_if_late(&report);
         Box::pin(async move {
             let is_timed = this.job().policy().timeout().is_some();
             let _host_waits = is_timed.then(|| this.journal().host_waits(this.number));

@@ -23,6 +23,7 @@ from . import _sqlalchemy_commits as commits
 from ._runtime import configuration
 from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
+from ._runtime.sql_text import is_write
 from ._sql import joining, replays, stand_in, turns, writes
 from ._sql.cancellations import Cancellation
 from ._sql.outbox import Batch, Message, without_transaction
@@ -236,7 +237,7 @@ class _Engines:
         self._warn()
 
     def note_statement(self, engine: Engine, statement: str) -> None:
-        if engine not in self._written and writes.is_write(statement):
+        if engine not in self._written and is_write(statement):
             self._written.add(engine)
             self._warn()
 

@@ -111,12 +111,14 @@ pub(crate) fn time_span(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Durati
         .map_err(|_| raise(value.py(), &Error::invalid(name, seconds, problem)))
 }
 
-/// Like [`time_span`], but a time that has passed counts as zero. A number near the Unix time of today is refused.
+/// Like [`time_span`], but a time that has passed counts as zero. A number near the Unix time of today is refused,
+/// also in milliseconds.
 pub(crate) fn delay(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Duration> {
     const NEAR: f64 = 5.0 * 365.0 * 86_400.0;
     let seconds = seconds(name, value, "a number of seconds")?;
     let today = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-    if (seconds - today).abs() < NEAR && value.extract::<f64>().is_ok() {
+    let is_near = |time: f64| (time - today).abs() < NEAR;
+    if (is_near(seconds) || is_near(seconds / 1_000.0)) && value.extract::<f64>().is_ok() {
         let problem = "looks like a Unix time, but counts as seconds from now; subtract time.time(), or give a timedelta";
         return Err(raise(value.py(), &Error::invalid(name, seconds, problem)));
     }

@@ -1,4 +1,4 @@
-//! Finds out whether all that a job and its children have done with an undo is undone. Only then can a new job repeat it safely.
+//! Finds out whether a job's steps with an undo are undone, and its children too. Only then can a new job repeat it safely.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -44,12 +44,12 @@ impl<'a> UndoChecks<'a> {
             if !record.doubts.is_empty() && !is_forced {
                 return Ok(Some("has a step with an unknown outcome; check it, and then use --force"));
             }
-            let entries = reads::entries(self.link, job.id()).await?;
-            if job.status() == JobStatus::Done && !entries.undos().is_empty() && !is_forced {
+            if job.status() == JobStatus::Done && !is_forced {
                 return Ok(Some(
                     "has a child that has succeeded, and was not undone; reverse its steps, and then use --force",
                 ));
             }
+            let entries = reads::entries(self.link, job.id()).await?;
             let mut undos = if record.has_sent_undos { entries.undos() } else { Vec::new() };
             undos.extend(
                 entries

@@ -90,7 +90,13 @@ impl Starts {
 
     /// Notes that such a transaction has also cancelled these jobs, so that none of its starts for them runs.
     pub fn withdraw(&mut self, jobs: &HashSet<JobId>) {
-        self.all.iter_mut().filter(|start| jobs.contains(start.id())).for_each(Start::withdraw);
+        // The starts with one key have several ids, and only the first is stored.
+        let key_of = |start: &Start| start.key().map(|key| (start.actor().clone(), key.text().to_owned()));
+        let keys: HashSet<_> =
+            self.all.iter().filter(|it| jobs.contains(it.id())).filter_map(key_of).collect();
+        let is_meant =
+            |it: &&mut Start| jobs.contains(it.id()) || key_of(it).is_some_and(|key| keys.contains(&key));
+        self.all.iter_mut().filter(is_meant).for_each(Start::withdraw);
     }
 
     /// Lets the ids that this thread makes differ from those of the process from which it was forked, and of that one's other children.

@@ -5,7 +5,7 @@ use quark_core::{Error, ErrorKind, Result};
 use super::{Report, Round, Shared, Step};
 use crate::host::step_plan::StepKind;
 use crate::rules::runs::code::{EndedCode, Fate, Lateness, StopReason};
-use crate::rules::workflows::Journal;
+use crate::rules::workflows::{Entry, EntryKind, Journal};
 
 impl Step {
     /// Says that the host interrupts the attempt at its timeout. It still reports how the attempt has ended.
@@ -88,6 +88,23 @@ impl Shared {
     pub(super) fn fate_of(&self, report: &Report) -> Fate {
         let may_be_late = self.takes_late_value(self.plan.kind) && matches!(report, Report::Value(_));
         EndedCode { may_be_late, ..self.ended_code() }.fate()
+    }
+
+    /// Keeps the value of a plain function that a cancellation of its job could not stop, so that a retry does not repeat it.
+    pub(super) fn keep_if_late(&self, report: &Report) {
+        let (Report::Value(value), code) = (report, self.job().code()) else { return };
+        if self.plan.kind != StepKind::Function || code.reason() != Some(StopReason::Cancelled) {
+            return;
+        }
+        let Round::Running(began) = *self.round.lock().expect("no panic while locked") else { return };
+        let ended = self.ended_code();
+        let is_whole = EndedCode { is_stopped: false, ..ended }.fate() == Fate::Kept && !code.is_in_process();
+        let is_plain = !self.plan.has_undo && self.in_race.is_none() && !*self.is_over.borrow();
+        if ended.is_stopped && is_whole && is_plain && self.check_size(value).is_ok() {
+            let outcome = Entry::with_outcome(&self.path, EntryKind::Outcome, Ok(value.clone()));
+            let took = self.now().duration_since(began).unwrap_or_default();
+            self.journal().keep_late_outcome(&outcome.with_duration(took), self.now());
+        }
     }
 
     /// Fails unless a value of the running attempt would be kept now, if that counts as work of this kind.

@@ -41,6 +41,10 @@ pub(super) struct CleanUp {
     pub(super) has_called: bool,
     /// The job needs another run for it.
     pub(super) is_owed: bool,
+    /// Some code has asked whether to stop, or has been refused a request, so what it returns may be half done.
+    pub(super) has_learned: bool,
+    /// The entries of the steps that have ended after the cancellation without knowing of it.
+    pub(super) late: Vec<Entry>,
 }
 
 impl CleanUp {

@@ -1923,8 +1923,8 @@ CREATE OR REPLACE FUNCTION quark.start_prepared(cl text, starts quark.new_start[
 END $$;
 
 -- Has the admission of a task that this transaction has started cancel the job that it comes to. All may call it, because it changes no
--- row that others can see: one whose writer is still in progress is visible only to that writer.
-CREATE OR REPLACE FUNCTION quark.withdraw(cl text, a_type text, a_id text, its_id text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+-- row that others can see: one whose writer is still in progress is visible only to that writer. Returns whether it had one.
+CREATE OR REPLACE FUNCTION quark.withdraw(cl text, a_type text, a_id text, its_id text) RETURNS bool LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE own int8 := txid_current(); found_row record;
 BEGIN
@@ -1935,7 +1935,9 @@ BEGIN
         -- The field 25 of the terms.
         UPDATE quark.job SET stage = 'delayed', is_delayed = true, is_first = false, wakes = 0, body = body || quark.bytes_field(14, '\xc80101')
         WHERE ctid = found_row.ctid;
+        RETURN true;
     END IF;
+    RETURN false;
 END $$;
 
 -- Stores one start of a documented function, and returns the id of its job. `terms` is from `terms_field`, and `more_terms` are the fields

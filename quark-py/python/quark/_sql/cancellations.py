@@ -7,6 +7,7 @@ commit, because a repeated key may have named a job that was there before.
 from typing import Any, Callable
 
 from .. import _quark
+from .._runtime.errors import QuarkError
 from . import eager_store, stand_in
 from .statements import Execute, Statement
 
@@ -16,12 +17,21 @@ class Cancellation:
 
     def __init__(self, job: str, cluster: str, cancel: Callable[[], object]) -> None:
         self.job, self._cluster, self._cancel = job, cluster, cancel
+        #: The transaction itself has done all that is needed, which a role that may only start jobs relies on.
+        self.is_stored = False
 
-    def __call__(self) -> object:
-        return self._cancel()
+    def __call__(self) -> None:
+        try:
+            self._cancel()
+        except QuarkError:
+            if not self.is_stored:
+                raise
 
     def send(self, execute: Execute) -> Any:
-        """Withdraws a start that is stored in a transaction of PostgreSQL, or that a test holds in its place."""
+        """Withdraws a start that is stored in a transaction of PostgreSQL, or that a test holds in its place.
+
+        Returns whether PostgreSQL had such a start.
+        """
         if (test := stand_in.current() or eager_store.for_driver()) is not None:
             return stand_in.hold(test, self.held())
         values = (self._cluster, *_quark.actor_of_job(self.job), self.job.rpartition(":")[2])

@@ -1,20 +1,9 @@
 """Says so when a write escapes the transaction of an atomic method, or would be repeated after a wait."""
 
-import re
-
 from .._runtime.logging import warn_once
+from .._runtime.sql_text import is_write
 from .._workflows.step_levels import note_effect
 from . import turns
-
-_WRITE = re.compile(
-    r"\s*(?:/\*.*?\*/\s*)*(?:WITH\b.*?\b)?(?:INSERT\s+INTO|UPDATE\s+\S+(?:\s+(?:AS\s+)?\S+)?\s+SET|DELETE\s+FROM|MERGE\s+INTO)\b",
-    re.IGNORECASE | re.DOTALL,
-)
-
-
-def is_write(sql: str) -> bool:
-    """Returns whether a statement changes rows."""
-    return _WRITE.match(sql) is not None
 
 
 def observe(sql: object, connection: object, database: str) -> None:

@@ -232,8 +232,9 @@ class Converter:
     def _encoded(self, value: Any, data: Optional[bytes], is_lenient: bool) -> Encoded:
         """`data` is from `_exact`."""
         encoded = self._taken_apart(value, is_lenient) if data is None else Encoded(data, None, self.classes)
-        has_models = data is None and (self._has_models or any(form.is_opaque for form in encoded.classes))
-        if (self._may_have_unset or has_models and self._role is not Role.STATE) and (unset := unset_fields.of(value)):
+        may_have_models = data is None and any(form.needs_care for form in (self._form, *encoded.classes))
+        may_have_unset = self._may_have_unset or may_have_models and self._role is not Role.STATE
+        if may_have_unset and (unset := unset_fields.of(value)):
             return encoded._replace(types={**(encoded.types or {}), UNSET: unset})
         return encoded
 

@@ -8,6 +8,7 @@ import contextvars
 import functools
 import inspect
 import re
+import sys
 import threading
 import time
 import types
@@ -38,12 +39,13 @@ from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import UnfitResult, name_of, problem, shortened
 from .._values.ordered_sets import in_one_order
-from . import open_writes
 from .step_levels import Level
 from .step_options import Undo
 
 if TYPE_CHECKING:
     import asyncio
+
+    from .open_changes import Watch
 
 _YIELDS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 #: The functions of asyncio that begin tasks, and so need the event loop as soon as they are called.
@@ -170,14 +172,14 @@ class Work:
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         """Makes an attempt, and returns the encoded result."""
+        watch = self._watch()
         if _is_async(self._function) or _begins_tasks(self._function):
             with self._around(step):
                 result = await self._call_on_loop(step)
         else:
             result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
             result = await self._without_exit(result) if inspect.isawaitable(result) else result
-        if (holders := self._holders()) and (loss := await open_writes.problem_async(step.name, holders)):
-            raise Unstorable(loss)
+        _check_committed(step, watch)
         return self.encoded(step, result, results)
 
     async def _without_exit(self, work: Awaitable[Any]) -> Any:
@@ -217,19 +219,20 @@ class Work:
             return self._call_on_thread(step)
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
-        level = running_step.get()
+        level, watch = running_step.get(), self._watch()
         with CodeOnThread(level.job), self._around(step):
             called = self._call_on_loop(step) if _begins_tasks(self._function) else self._call_on_thread(step)
             result = self._awaited(level, step, called, timeout)
-        if (holders := self._holders()) and (loss := open_writes.problem(step.name, holders)):
-            raise Unstorable(loss)
+        _check_committed(step, watch)
         return self.encoded(step, result, results)
 
-    def _holders(self) -> open_writes.Holders:
-        """The transaction of a turn commits with its step."""
-        if self.kind != "function":
-            return []
-        return open_writes.holders_of(self._function, (*self._values, *self._names.values()))
+    def _watch(self) -> "Optional[Watch]":
+        """A turn commits with its step. ``AdaptedConnection`` shows SQLAlchemy 1.4.24, the oldest that will do."""
+        if self.kind != "function" or not hasattr(sys.modules.get("sqlalchemy.engine"), "AdaptedConnection"):
+            return None
+        from .open_changes import Watch
+
+        return Watch((*self._values, *self._names.values()))
 
     def _around(self, step: _quark.OpenStep) -> contextlib.AbstractContextManager[None]:
         """Returns the silo's ``around`` for an attempt. A call has it in the actor that is called."""
@@ -293,6 +296,14 @@ class Work:
             return not level.steps.needs_clean_up
         request = self._level.job.request
         return request is None or contextvars.Context().run(lambda: request.is_abandoned)
+
+
+def _check_committed(step: _quark.OpenStep, watch: "Optional[Watch]") -> None:
+    if watch is not None and watch.has_left_changes():
+        raise Unstorable(
+            f"the step {step.name!r} has left changes in an open transaction of SQLAlchemy, whose rollback would undo "
+            "them while the step stays done; commit within the step, or make its function atomic"
+        )
 
 
 class TurnWork(Work):

@@ -68,6 +68,7 @@ impl JobRun {
         }
         let (journal, is_cleaning_up) = (&self.journal, self.is_cleaning_up());
         if if is_cleaning_up { journal.refuses_request() && !cleans_up } else { journal.is_used() } {
+            journal.spoil_late_values();
             return Err(self.cancelled_error());
         }
         if is_cleaning_up {

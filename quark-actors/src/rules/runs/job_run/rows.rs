@@ -96,7 +96,7 @@ impl JobRun {
     }
 
     fn with_skipped(&self, end: Rows) -> Rows {
-        let entries = [self.journal.skipped(), self.journal.causes()].concat();
+        let entries = [self.journal.skipped(), self.journal.causes(), self.journal.late_entries()].concat();
         if entries.is_empty() {
             return end;
         }

@@ -7,7 +7,7 @@ use quark_core::ErrorKind;
 
 use super::{Inner, Journal, Stage};
 use crate::rules::workflows::clean_up::Phase;
-use crate::rules::workflows::entries::Dismissal;
+use crate::rules::workflows::entries::{Dismissal, Entry};
 use crate::rules::workflows::path::StepPath;
 
 impl Inner {
@@ -56,7 +56,7 @@ impl Journal {
     /// See [`CleanUp::was_passed`](crate::rules::workflows::clean_up::CleanUp::was_passed).
     pub(crate) fn was_passed(&self, sleep: &StepPath, now: SystemTime) -> bool {
         let inner = self.lock();
-        let end = inner.entries.wait(sleep).and_then(super::Entry::due);
+        let end = inner.entries.wait(sleep).and_then(Entry::due);
         end.is_some_and(|end| end <= now && inner.clean_up.was_passed(sleep, end))
     }
 
@@ -130,9 +130,27 @@ impl Journal {
 
     /// The same for code that has asked for it.
     pub(crate) fn answer_cancellation(&self) {
+        self.spoil_late_values();
         let had_only_asked = self.lock().clean_up.has_only_asked;
         let is_first = self.tell_of_cancellation(thread::current().id());
         self.lock().clean_up.has_only_asked = is_first || had_only_asked;
+    }
+
+    pub(crate) fn spoil_late_values(&self) {
+        self.lock().clean_up.has_learned = true;
+    }
+
+    /// Keeps the outcome of a step that has ended after the cancellation. Only the end of the job stores it, so that no replay for
+    /// the clean-up passes the step, but a retry does.
+    pub(crate) fn keep_late_outcome(&self, outcome: &Entry, now: SystemTime) {
+        if !self.lock().clean_up.has_learned {
+            let (requests, outcome) = (self.requests_before(outcome), self.stamped(outcome, now));
+            self.lock().clean_up.late.extend(requests.into_iter().chain([outcome]));
+        }
+    }
+
+    pub(crate) fn late_entries(&self) -> Vec<Entry> {
+        self.lock().clean_up.late.clone()
     }
 
     /// Returns true if a turn must fail. Code that has only asked may have left its work half done, and be about to store that.
