@@ -95,7 +95,9 @@ async def a_move_lets_a_job_without_steps_end_if_it_cannot_be_interrupted(stage)
 @scenario()
 async def a_retry_does_not_repeat_a_step_that_a_cancellation_could_not_interrupt(stage):
     is_interrupted = stage.host.name in ("async", "rust")
-    job = await quark.start(stage.client.actor("Probe", "ann", timeout=LIMIT).work, f"@step=a={stage.runs},{stage.gate}")
+    job = await quark.start(
+        stage.client.actor("Probe", "ann", timeout=LIMIT).work, f"@step=a={stage.runs},{stage.gate}"
+    )
     await stage.gate.reached()
     await job.cancel()
     await stage.run()

@@ -247,7 +247,7 @@ def test_with_unknown_hooks_django_still_sends_at_the_commit_and_not_after_a_rol
         for ending in ("rollback", "commit"):
             with transaction.atomic():
                 connection.run_on_commit = collections.UserList()
-                _pending.keep(connection, lambda: print("sent"), store=list)
+                _pending.keep(connection, lambda: print("sent"), store=lambda *_: None)
                 print(ending)
                 transaction.set_rollback(ending == "rollback")
         """

@@ -18,13 +18,13 @@ class Cancellation:
     def __init__(self, job: str, cluster: str, cancel: Callable[[], object]) -> None:
         self.job, self._cluster, self._cancel = job, cluster, cancel
         #: The transaction itself has done all that is needed, which a role that may only start jobs relies on.
-        self.is_stored = False
+        self._is_stored = False
 
     def __call__(self) -> None:
         try:
             self._cancel()
         except QuarkError:
-            if not self.is_stored:
+            if not self._is_stored:
                 raise
 
     def send(self, execute: Execute) -> Any:
@@ -36,6 +36,9 @@ class Cancellation:
             return stand_in.hold(test, self.held())
         values = (self._cluster, *_quark.actor_of_job(self.job), self.job.rpartition(":")[2])
         return execute(Statement("SELECT quark.withdraw({}, {}, {}, {})", values))
+
+    def send_blocking(self, execute: Execute) -> None:
+        self._is_stored = self.send(execute)
 
     async def send_async(self, execute: Execute) -> None:
         if (sent := self.send(execute)) is not None:

@@ -3,17 +3,25 @@ course on each worker.
 """
 
 from collections.abc import Iterator
-from typing import Any, Callable
+from typing import Any
 from uuid import UUID
 
-_OPERATIONS = ("copy", "union", "intersection", "difference", "symmetric_difference")
-_OPERATORS = tuple(f"__{side}{name}__" for side in ("", "r") for name in ("or", "and", "sub", "xor"))
+
+def _keeping_order(*operations: str) -> Iterator[Any]:
+    def method(name: str) -> Any:
+        return lambda own, *others: in_one_order(getattr(own.plain, name)(own, *others))
+
+    return map(method, operations)
 
 
 class _InOrder:
     """Has the order of its items' texts."""
 
     plain: Any
+    copy, union, intersection = _keeping_order("copy", "union", "intersection")
+    difference, symmetric_difference = _keeping_order("difference", "symmetric_difference")
+    __or__, __and__, __sub__, __xor__ = _keeping_order("__or__", "__and__", "__sub__", "__xor__")
+    __ror__, __rand__, __rsub__, __rxor__ = _keeping_order("__ror__", "__rand__", "__rsub__", "__rxor__")
 
     def __iter__(self) -> Iterator[Any]:
         return iter(sorted(self.plain.__iter__(self), key=repr))
@@ -56,12 +64,3 @@ def in_one_order(value: Any) -> Any:
 def plain_set(value: Any) -> Any:
     """Returns what is stored for such a set; None for other values."""
     return value.plain(value) if isinstance(value, _InOrder) else None
-
-
-def _keeping_order(operation: Callable[..., Any]) -> Callable[..., Any]:
-    return lambda *sets: in_one_order(operation(*sets))
-
-
-for _kind in _ORDERED.values():
-    for _name in (*_OPERATIONS, *_OPERATORS):
-        setattr(_kind, _name, _keeping_order(getattr(_kind.plain, _name)))

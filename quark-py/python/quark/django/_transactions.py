@@ -170,7 +170,7 @@ class Django:
             transaction.on_commit(functools.partial(stand_in.hold, test, cancellation.held()), connection.alias)
         else:
             if _is_on_server(connection):
-                cancellation.is_stored = cancellation.send(functools.partial(_execute, connection.alias))
+                cancellation.send_blocking(functools.partial(_execute, connection.alias))
             self.after_commit(cancellation)
 
     def after_commit(self, work: Callable[[], object]) -> None:
