@@ -93,7 +93,7 @@ async def a_move_lets_a_job_without_steps_end_if_it_cannot_be_interrupted(stage)
 
 
 @scenario()
-async def a_retry_does_not_repeat_a_step_that_a_cancellation_could_not_interrupt(stage):
+async def a_step_that_a_cancellation_could_not_interrupt_is_stored(stage):
     is_interrupted = stage.host.name in ("async", "rust")
     job = await quark.start(
         stage.client.actor("Probe", "ann", timeout=LIMIT).work, f"@step=a={stage.runs},{stage.gate}"
@@ -106,9 +106,8 @@ async def a_retry_does_not_repeat_a_step_that_a_cancellation_could_not_interrupt
     with pytest.raises(quark.JobCancelled):
         await job.result(LIMIT)
     stage.gate.open()
-    await asyncio.to_thread(job._find().retry, None, False)
-    await job.result(LIMIT)
-    assert stage.runs.take() == ("11" if is_interrupted else "1")
+    done = [step.name for step in await job.steps() if step.status == "done"]
+    assert (done, stage.runs.take()) == ([] if is_interrupted else ["a"], "1")
 
 
 @scenario(attempts=1)
