@@ -1,6 +1,7 @@
 """Tasks as the children and undos of a saga, and what operators may do to them."""
 
 import asyncio
+import contextlib
 import threading
 
 import pytest
@@ -269,6 +270,28 @@ async def test_a_retry_repeats_the_step_of_a_cancelled_child_only_if_that_has_se
         await job.result(LIMIT)
         await quark_cluster.settle()
     assert sorted(runs) == (["before", "before", "half", "paid"] if asks else ["before", "paid"])
+
+
+async def test_a_cancelled_job_stores_nothing_for_a_step_that_has_caught_its_cancellation(quark_cluster):
+    has_begun = asyncio.Event()
+
+    async def copy() -> str:
+        has_begun.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        return "half"
+
+    @quark.task
+    async def export() -> None:
+        await quark.step("copy", copy)
+
+    async with quark_cluster.silo("a", tasks=[export]):
+        job = await export.astart()
+        await asyncio.wait_for(has_begun.wait(), LIMIT)
+        await job.cancel()
+        with pytest.raises(quark.JobCancelled):
+            await job.result(LIMIT)
+        assert [step.name for step in await job.steps() if step.status == "done"] == []
 
 
 async def test_an_undo_joins_no_other_job(quark_cluster):

@@ -31,7 +31,7 @@ class AfterCommit:
         self._started.append(job)
 
     def note_cancellation(self, cancellation: Cancellation) -> None:
-        """It is sent just before the commit, because only there can any thread's one use the connection."""
+        """It is sent just before the commit, because the thread that cancels may be unable to use the connection."""
         self._cancelled.append(cancellation)
 
     def started(self) -> list[str]:

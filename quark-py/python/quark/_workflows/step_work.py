@@ -176,11 +176,19 @@ class Work:
         if _is_async(self._function) or _begins_tasks(self._function):
             with self._around(step):
                 result = await self._call_on_loop(step)
+            self._note_interruption(step)
         else:
             result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
-            result = await self._without_exit(result) if inspect.isawaitable(result) else result
+            if inspect.isawaitable(result):
+                result = await self._without_exit(result)
+                self._note_interruption(step)
         _check_committed(step, watch)
         return self.encoded(step, result, results)
+
+    def _note_interruption(self, step: _quark.OpenStep) -> None:
+        """A coroutine that returns in a cancelled job has caught its ``CancelledError``, so it counts as told."""
+        if self.kind == "function" and self.undo is None and self._level.job.is_cancelled:
+            _ = step.should_stop()
 
     async def _without_exit(self, work: Awaitable[Any]) -> Any:
         try:
