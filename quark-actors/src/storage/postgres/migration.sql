@@ -28,13 +28,14 @@ IF to_regclass('quark.silo') IS NOT NULL THEN
     WHERE expires > date_part('epoch', clock_timestamp()) * 1000 AND cluster IS DISTINCT FROM current_setting('quark.probed', true)
         AND strpos(info, (SELECT id FROM quark.format WHERE part = 'store')) > 0;
 END IF;
--- Workers with another membership show by their polls, to a role that may see their statements.
+-- Workers with another membership show by their polls, to a role that may see their statements. The server keeps only the first 1,023
+-- bytes of each, which in the poll for tasks end before its function.
 FOR look IN 1..30 LOOP
     EXIT WHEN living IS NOT NULL OR NOT has_table_privilege('pg_stat_activity', 'SELECT');
     PERFORM pg_sleep(0.05), pg_stat_clear_snapshot();
     SELECT string_agg('the server process ' || pid, ', ') INTO living FROM pg_stat_activity
     WHERE datname = current_database() AND pid <> pg_backend_pid() AND query_start > now() AND query NOT LIKE '%DO $%'
-        AND query ~ 'quark\.(next_reminders|due_queues|due_jobs|expiring_jobs|ready_tasks|has_new_tasks|has_intake)_\d';
+        AND query ~ 'quark\.(next_reminders|due_queues|due_jobs|expiring_jobs|ready_tasks|has_new_tasks|has_intake)_\d|tuples_returned\(indexes';
 END LOOP;
 IF living IS NOT NULL THEN
     RAISE object_in_use USING MESSAGE = format('the store has format %s, and workers of that format are alive (%s); stop all processes '
