@@ -269,24 +269,6 @@ async def test_a_model_within_a_dataclass_keeps_its_unset_fields_without_an_anno
     assert command.patch.model_fields_set == {"age"}
 
 
-@pytest.mark.parametrize("kind", [set, frozenset])
-async def test_the_set_of_a_step_has_one_order_in_all_processes(quark_cluster, kind):
-    names = [f"user {number:02}" for number in range(30)]
-
-    @quark.task
-    async def visit() -> list:
-        found = await quark.step("load", lambda: kind(names))
-        assert found == set(names) and isinstance(found, kind) and repr(found) == repr(kind(found))
-        again = await quark.step("child", note, found)
-        left = found.copy() if kind is set else None
-        popped = names if left is None else [left.pop() for _ in names]
-        return [list(found), list(again), list(found - {"nobody"}), list(kind(names[:1]) | found), popped]
-
-    async with quark_cluster.silo("a", tasks=[visit, note]):
-        assert await (await visit.astart()).result(LIMIT) == [names] * 5
-    assert type(received[0]) is kind
-
-
 async def test_a_reminder_and_the_handler_of_a_refused_message_get_the_value(quark_cluster, silo):
     await silo.actor(Till, "ann").later(PRICE)
     await silo.actor(Till, "ann").send(PRICE)

@@ -15,6 +15,7 @@ from .forms import NOTE_BYTES, Form, Place, Unsupported, Writing, unwrapped
 from .meanings import check_orders, facts_without_annotation, meaning_of, orders_of
 from .members import Objects, Stored, check_known, defaults_of
 from .messages import Unfit, UnfitResult, as_unfit, problem, shortened
+from .nested_sets import ordered_within
 from .records import Record, TypedDict
 from .shapes import BLANK, OPENING, Shape
 from .unions import Union
@@ -130,7 +131,7 @@ class Converter:
     def read(self, stored: bytes) -> Any:
         """Decodes what `write` has returned, or an encoding without a shape."""
         if not stored.startswith(OPENING) or self._is_raw:
-            return self._load(stored, None)
+            return self._in_order(self._load(stored, None), stored, None)
         shape, data = shapes.split(stored)
         assert shape is not None
         if "unfit" in shape:
@@ -139,7 +140,14 @@ class Converter:
         if self._role is Role.STEP and "forced" not in shape:
             check_orders(shape.get("orders", {}), self.orders)
             types = types if self.is_annotated else facts_without_annotation(shape.get("meaning", False), types)
-        return self.decode(data, types, shape)
+        return self._in_order(self.decode(data, types, shape), data, types)
+
+    def _in_order(self, value: Any, data: bytes, types: Facts) -> Any:
+        """Orders the sets of a step. Only the annotation, a note or a fact can make a set of a stored list."""
+        if self._role is not Role.STEP:
+            return value
+        may_have_sets = self._form.has_sets or data.find(NOTE_BYTES) >= 0 or (types or {}).keys() - {UNSET}
+        return ordered_within(value) if may_have_sets else value
 
     def read_leniently(self, stored: bytes) -> Any:
         """Like `read`, but a value whose class is unknown stays plain."""

@@ -2,8 +2,9 @@
 course on each worker.
 """
 
+import functools
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Optional
 from uuid import UUID
 
 
@@ -14,17 +15,41 @@ def _keeping_order(*operations: str) -> Iterator[Any]:
     return map(method, operations)
 
 
+def _forgetting_order(*operations: str) -> Iterator[Any]:
+    def method(name: str) -> Any:
+        def change(own: "_Set", *others: Any) -> Any:
+            try:
+                return getattr(set, name)(own, *others)
+            finally:
+                own.order = None
+
+        return change
+
+    return map(method, operations)
+
+
 class _InOrder:
     """Has the order of its items' texts."""
 
     plain: Any
+    #: Has all items, and may have some that were removed. Those before `first` were.
+    order: Optional[list[Any]] = None
+    first = 0
     copy, union, intersection = _keeping_order("copy", "union", "intersection")
     difference, symmetric_difference = _keeping_order("difference", "symmetric_difference")
     __or__, __and__, __sub__, __xor__ = _keeping_order("__or__", "__and__", "__sub__", "__xor__")
     __ror__, __rand__, __rsub__, __rxor__ = _keeping_order("__ror__", "__rand__", "__rsub__", "__rxor__")
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(sorted(self.plain.__iter__(self), key=repr))
+        if self.order is None:
+            self.order, self.first = sorted(self.plain.__iter__(self), key=repr), 0
+        order, has = self.order, functools.partial(self.plain.__contains__, self)
+        while self.first < len(order) and not has(order[self.first]):
+            self.first += 1
+        return filter(has, map(order.__getitem__, range(self.first, len(order))))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (list(self),)
 
     def __repr__(self) -> str:
         return repr(self.plain(self))
@@ -32,6 +57,8 @@ class _InOrder:
 
 class _Set(_InOrder, set[Any]):
     plain = set
+    add, update, symmetric_difference_update = _forgetting_order("add", "update", "symmetric_difference_update")
+    __ior__, __ixor__ = _forgetting_order("__ior__", "__ixor__")
     _to_pop: Iterator[Any] = iter(())
 
     def pop(self) -> Any:
@@ -41,9 +68,6 @@ class _Set(_InOrder, set[Any]):
                 return item
             self._to_pop = iter(self)
         return super().pop()
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (list(self),)
 
 
 class _FrozenSet(_InOrder, frozenset[Any]):

@@ -38,7 +38,6 @@ from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import UnfitResult, name_of, problem, shortened
-from .._values.ordered_sets import in_one_order
 from .step_levels import Level
 from .step_options import Undo
 
@@ -92,7 +91,7 @@ class Results:
         try:
             if not data or self.annotation is type(None) and "unfit" in (shapes.split(data)[0] or ()):
                 return None
-            return in_one_order(self._converter.read(data))
+            return self._converter.read(data)
         except Exception as error:
             text = f"the stored result of the step {name!r} is no {name_of(self.annotation)}: {problem(error)}"
             raise Misfit(f"{text}; let the type take it") from error
