@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use crate::files;
 use crate::interpreter::Interpreter;
@@ -56,28 +57,44 @@ impl Release {
 
     /// Builds the commit's wheel in the published profile, once, and returns an environment with it installed.
     pub(crate) fn install_wheel(&self) -> Result<Venv> {
-        self.install("", Needs::Bench, &["--profile", "dist"])
+        self.install("", Needs::Bench, |maturin| {
+            maturin.args(["--locked", "--profile", "dist"]);
+            Ok(())
+        })
     }
 
-    /// The same with a debug build, which takes a fraction of the time.
+    /// The same with a debug build. Where the commit allows it, that takes today's dependencies, which are compiled already.
     pub(crate) fn install_debug_wheel(&self) -> Result<Venv> {
-        let features = features_of_the_tests();
-        let options = ["--profile", "dev", "--compression-method", "stored", "--features", &features];
-        let venv = self.install("debug-", Needs::Tests, &options)?;
-        // The wheel is never built again, and its build takes gigabytes.
-        let _ = fs::remove_dir_all(self.build.join("debug"));
-        Ok(venv)
+        self.install("debug-", Needs::Tests, |maturin| {
+            let versions = self.build.join("Cargo.lock");
+            fs::copy(root().join("Cargo.lock"), &versions)
+                .map_err(|e| Failure::new(format!("{}: {e}", versions.display())))?;
+            maturin.args(["--profile", "dev", "--compression-method", "stored"]);
+            maturin.args(["--features", &features_of_the_tests()]);
+            maturin.env("CARGO_RESOLVER_LOCKFILE_PATH", versions).env("CARGO_BUILD_BUILD_DIR", target());
+            // Cargo keeps apart what a wrapper has built. Otherwise it could take today's crates for those of the commit.
+            maturin.env("RUSTC_WORKSPACE_WRAPPER", "env");
+            Ok(())
+        })
     }
 
-    fn install(&self, prefix: &str, needs: Needs, options: &[&str]) -> Result<Venv> {
+    fn install(
+        &self,
+        prefix: &str,
+        needs: Needs,
+        configure: impl FnOnce(&mut Command) -> Result<()>,
+    ) -> Result<Venv> {
         let venv = Venv::at(self.build.join(format!("{prefix}venv")), &Interpreter::find()?)?;
         venv.fill(needs)?;
         let folder = self.build.join(format!("{prefix}wheel"));
         if wheels(&folder).is_empty() {
-            let mut maturin = process::command(venv.program("maturin"));
+            // With another interpreter than for today's wheel, PyO3 would be compiled again.
+            let builder = Venv::ready(Needs::Build)?;
+            let mut maturin = process::command(builder.program("maturin"));
             maturin.current_dir(self.tree.join("quark-py")).env("CARGO_TARGET_DIR", &self.build);
-            maturin.args(["build", "--locked", "--compatibility", "linux"]).args(options);
-            maturin.arg("--interpreter").arg(venv.python()).arg("--out").arg(&folder);
+            maturin.args(["build", "--compatibility", "linux"]);
+            maturin.arg("--interpreter").arg(builder.python()).arg("--out").arg(&folder);
+            configure(&mut maturin)?;
             step(&format!("Python wheel at {}", &self.commit[..7]), || process::run(&mut maturin))?;
         }
         wheels(&folder).iter().try_for_each(|wheel| venv.install_built(wheel))?;

@@ -16,6 +16,8 @@ use crate::python::Venv;
 const LOCAL_REDIS: &str = "redis://localhost";
 /// The same for PostgreSQL.
 const LOCAL_POSTGRES: &str = "postgresql:///shop";
+/// The build of the library in the examples. It gets the features of the tests, or cargo would compile most crates again.
+const BUILD: &str = "cargo build -p quark-ffi";
 
 /// Runs the worker `$1` for as long as the Python program `$2` takes, and fails if either does.
 const SERVING: &str = r#"rm -f "$1".db*; export QUARK_STORAGE="sqlite:$1.db"
@@ -68,6 +70,7 @@ impl<'a> Runner<'a> {
     /// Builds and runs an example.
     pub(crate) fn run(&self, page: &str, example: &Example) -> Result<()> {
         let code = example.code.replace(LOCAL_REDIS, &self.redis).replace(LOCAL_POSTGRES, &self.postgres);
+        let code = code.replace(BUILD, &format!("{BUILD} --features {}", process::tokio_of_the_tests()));
         let mut program = match example.language {
             Language::Python => {
                 let mut python = process::command(self.venv.python());
