@@ -15,15 +15,9 @@ def _keeping_order(*operations: str) -> Iterator[Any]:
     return map(method, operations)
 
 
-def _forgetting_order(*operations: str) -> Iterator[Any]:
+def _adding(*operations: str) -> Iterator[Any]:
     def method(name: str) -> Any:
-        def change(own: "_Set", *others: Any) -> Any:
-            try:
-                return getattr(set, name)(own, *others)
-            finally:
-                own.order = None
-
-        return change
+        return lambda own, *others: own.change(getattr(set, name), *others)
 
     return map(method, operations)
 
@@ -57,9 +51,16 @@ class _InOrder:
 
 class _Set(_InOrder, set[Any]):
     plain = set
-    add, update, symmetric_difference_update = _forgetting_order("add", "update", "symmetric_difference_update")
-    __ior__, __ixor__ = _forgetting_order("__ior__", "__ixor__")
+    add, update, symmetric_difference_update = _adding("add", "update", "symmetric_difference_update")
+    __ior__, __ixor__ = _adding("__ior__", "__ixor__")
     _to_pop: Iterator[Any] = iter(())
+
+    def change(self, operation: Any, *others: Any) -> Any:
+        """Runs an operation that may add items."""
+        try:
+            return operation(self, *others)
+        finally:
+            self.order = None
 
     def pop(self) -> Any:
         while self:
