@@ -20,6 +20,8 @@ from time_limits import OutOfTime, keep_waiting
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 #: The folder of the library for C and of the Rust programs, which `cargo xtask test` builds.
 BUILT = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
+#: The folder of the library that programs in C and C++ are linked with. In a long run, it is optimized.
+LIBRARY = pathlib.Path(os.environ.get("QUARK_TEST_LIBRARY", BUILT))
 #: Seconds to wait for an event before a test fails. Long enough for a heavily loaded machine.
 LIMIT = 20.0
 
@@ -33,7 +35,7 @@ def compiled(source: pathlib.Path, *flags: str) -> pathlib.Path:
     """Returns the program of a file in C or C++. It is compiled again only if the file or a header has changed."""
     variable, compiler, standard = ("CC", "cc", "c11") if source.suffix == ".c" else ("CXX", "c++", "c++17")
     command = [os.environ.get(variable, compiler), f"-std={standard}", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}"]
-    command += [str(source), *flags, f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
+    command += [str(source), *flags, f"-L{LIBRARY}", "-lquark", "-pthread", f"-Wl,-rpath,{LIBRARY}"]
     texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").rglob("*.h*")))]
     program = BUILT / "programs" / f"{source.name}-{hashlib.sha256(repr([command, texts]).encode()).hexdigest()[:16]}"
     program.parent.mkdir(exist_ok=True)
@@ -112,10 +114,11 @@ def postgres_program(name: str) -> pathlib.Path:
 
 async def until(what: str, holds: Callable[[], bool], limit: float = LIMIT) -> None:
     """Waits until a condition holds. Fails after `limit` seconds, and names the condition by `what`."""
-    end = time.monotonic() + limit
+    began = time.monotonic()
     while not holds():
-        keep_waiting(end, what)
-        await asyncio.sleep(0.002)
+        keep_waiting(began + limit, what)
+        # A long wait leaves the processors to the tests beside it.
+        await asyncio.sleep(0.002 if time.monotonic() < began + 0.2 else 0.02)
 
 
 async def eventually(check):

@@ -121,13 +121,18 @@ impl Selection {
         let pytest = Pytest::new("python", venv.python(), filter);
         let pytest = if self.tier == Tier::Quick { pytest.with(&["--quick"]) } else { pytest };
         let shares = pytest.shares(&self.python_files()?)?;
+        let mut jobs = pytest.jobs(&shares);
         rust::build_servers()?;
         if python::start_other_languages(&shares)? {
             json_headers::install()?;
             rust::build_library()?;
             rust::build_examples()?;
+            if self.optimizes() && cfg!(target_os = "linux") {
+                let build = || dist::build(&Venv::of_publication()?, Lto::Off);
+                let library = step("Rust: the optimized library for C", build)?;
+                jobs.iter_mut().for_each(|job| _ = job.command.env("QUARK_TEST_LIBRARY", &library));
+            }
         }
-        let mut jobs = pytest.jobs(&shares);
         if self.dist || is_deep {
             jobs.extend(python::jobs_of_other_versions(&wheel, is_deep, filter)?);
         }
@@ -146,16 +151,16 @@ impl Selection {
         Ok(files)
     }
 
-    /// A long run saves more time with an optimized wheel than its build takes, and `dist --no-lto` needs the same build.
-    /// The debug wheel is that of the demo, and checks for overflows.
-    fn optimizes_the_wheel(&self) -> bool {
+    /// A long run saves more time with an optimized wheel and library than their build takes, and `dist --no-lto` needs the same build.
+    /// The debug builds are those of the demo, and check for overflows.
+    fn optimizes(&self) -> bool {
         matches!(self.tier, Tier::Rest | Tier::All) && self.filter.is_none()
     }
 
     fn wheel(&self, venv: &Venv) -> Result<PathBuf> {
         if self.dist {
             dist_wheel::built()
-        } else if self.optimizes_the_wheel() && cfg!(target_os = "linux") {
+        } else if self.optimizes() && cfg!(target_os = "linux") {
             Venv::of_publication()?.wheel(Profile::Portable(Lto::Off))
         } else {
             venv.wheel(Profile::Debug)
@@ -204,7 +209,7 @@ mod tests {
 
     #[test]
     fn only_long_runs_build_an_optimized_wheel() {
-        let optimizes = |line| selection(line).unwrap().optimizes_the_wheel();
+        let optimizes = |line| selection(line).unwrap().optimizes();
         assert_eq!(["--all", "--rest", "--all python"].map(optimizes), [true; 3]);
         assert_eq!(["", "python", "--quick", "a_word", "--deep"].map(optimizes), [false; 5]);
     }
