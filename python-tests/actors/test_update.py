@@ -387,7 +387,8 @@ async def test_the_script_finds_a_worker_with_another_membership_and_gives_its_o
     as_owner = f"{shop.url}{'&' if '?' in shop.url else '?'}options=-crole%3D{owner}"
     old_worker = await shop.quark(OLD, "run", "shop", "--storage", as_owner, "--membership", "memory://elsewhere")
     await old_worker.shows(READY)
-    await (await shop.schema(NEW)).shows(r"ERROR: .*workers of that format are alive \(the server process")
+    for _ in range(3):  # A worker that has only just started sends more kinds of statements than an idle one.
+        await (await shop.schema(NEW)).shows(r"ERROR: .*workers of that format are alive \(the server process")
     await stop(old_worker)
 
     assert "ERROR" not in await (await shop.schema(NEW)).ends()
