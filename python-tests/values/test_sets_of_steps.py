@@ -123,6 +123,7 @@ async def test_so_has_a_set_within_a_result_which_can_be_passed_on(quark_cluster
         lambda names: names.difference_update(NAMES[::2]),
         lambda names: (names.remove(NAMES[0]), list(names), names.add(NAMES[0])),
         lambda names: names.clear(),
+        lambda names: (names.remove(NAMES[0]), set.add(names, "a")),  # As an extension in C adds.
     ],
 )
 def test_a_loop_sees_each_change_since_the_last_one(change):

@@ -88,12 +88,10 @@ impl Release {
         venv.fill(needs)?;
         let folder = self.build.join(format!("{prefix}wheel"));
         if wheels(&folder).is_empty() {
-            // With another interpreter than for today's wheel, PyO3 would be compiled again.
-            let builder = Venv::ready(Needs::Build)?;
-            let mut maturin = process::command(builder.program("maturin"));
+            let mut maturin = process::command(venv.program("maturin"));
             maturin.current_dir(self.tree.join("quark-py")).env("CARGO_TARGET_DIR", &self.build);
             maturin.args(["build", "--compatibility", "linux"]);
-            maturin.arg("--interpreter").arg(builder.python()).arg("--out").arg(&folder);
+            maturin.arg("--interpreter").arg(venv.python()).arg("--out").arg(&folder);
             configure(&mut maturin)?;
             step(&format!("Python wheel at {}", &self.commit[..7]), || process::run(&mut maturin))?;
         }

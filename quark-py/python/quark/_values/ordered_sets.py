@@ -26,21 +26,19 @@ class _InOrder:
     """Has the order of its items' texts."""
 
     plain: Any
-    #: Has all items, and may have some that were removed. Those before `first` were.
+    #: The items at the last sorting, as a list and as a set.
     order: Optional[list[Any]] = None
-    first = 0
+    sorted_items: frozenset[Any] = frozenset()
     copy, union, intersection = _keeping_order("copy", "union", "intersection")
     difference, symmetric_difference = _keeping_order("difference", "symmetric_difference")
     __or__, __and__, __sub__, __xor__ = _keeping_order("__or__", "__and__", "__sub__", "__xor__")
     __ror__, __rand__, __rsub__, __rxor__ = _keeping_order("__ror__", "__rand__", "__rsub__", "__rxor__")
 
     def __iter__(self) -> Iterator[Any]:
-        if self.order is None:
-            self.order, self.first = sorted(self.plain.__iter__(self), key=repr), 0
-        order, has = self.order, functools.partial(self.plain.__contains__, self)
-        while self.first < len(order) and not has(order[self.first]):
-            self.first += 1
-        return filter(has, map(order.__getitem__, range(self.first, len(order))))
+        # An extension in C adds items without a call of the methods.
+        if self.order is None or not self.plain.issubset(self, self.sorted_items):
+            self.order, self.sorted_items = sorted(self.plain.__iter__(self), key=repr), frozenset(self.plain(self))
+        return filter(functools.partial(self.plain.__contains__, self), self.order)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (list(self),)
