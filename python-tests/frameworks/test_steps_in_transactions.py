@@ -11,7 +11,7 @@ import quark
 from drivers import database, driver, server  # noqa: F401
 from support import LIMIT
 
-PROBLEM = "the step 'work' has left changes in an open transaction of SQLAlchemy"
+PROBLEM = "the step 'work' has left changes in an open transaction"
 
 
 class Base(orm.DeclarativeBase): ...

@@ -93,6 +93,7 @@ class Level:
         self.step: Optional[CurrentStep] = step
         #: The levels around it.
         self._chain: list[Level] = [] if outer is None else [outer, *outer._chain]
+        self.depth: int = len(self._chain)
         #: False within a step whose options allow no inner one.
         self.takes_steps = True
         #: When the attempt has begun; None while it waits for a thread.

@@ -38,6 +38,7 @@ from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import UnfitResult, name_of, problem, shortened
+from .given_connections import GivenConnections
 from .step_levels import Level
 from .step_options import Undo
 
@@ -171,17 +172,19 @@ class Work:
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         """Makes an attempt, and returns the encoded result."""
-        watch = self._watch()
+        watch, connections = self._watch(), self._connections()
         if _is_async(self._function) or _begins_tasks(self._function):
-            with self._around(step):
-                result = await self._call_on_loop(step)
+            async with connections:
+                with self._around(step):
+                    result = await self._call_on_loop(step)
             self._note_interruption(step)
         else:
-            result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
+            result = await _on_thread(self._level, functools.partial(self._call_surrounded, step, connections))
             if inspect.isawaitable(result):
-                result = await self._without_exit(result)
+                async with connections:
+                    result = await self._without_exit(result)
                 self._note_interruption(step)
-        _check_committed(step, watch)
+        _check_committed(step, watch, connections)
         return self.encoded(step, result, results)
 
     def _note_interruption(self, step: _quark.OpenStep) -> None:
@@ -219,19 +222,23 @@ class Work:
                 f"{shortened(self._function)} runs on a thread, which has no event loop; make it `async def`"
             ) from error
 
-    def _call_surrounded(self, step: _quark.OpenStep) -> Any:
+    def _call_surrounded(self, step: _quark.OpenStep, connections: GivenConnections) -> Any:
         if not step.may_begin():
             raise Withdrawn
-        with self._around(step):
+        with connections, self._around(step):
             return self._call_on_thread(step)
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
-        level, watch = running_step.get(), self._watch()
-        with CodeOnThread(level.job), self._around(step):
+        level, watch, connections = running_step.get(), self._watch(), self._connections()
+        with CodeOnThread(level.job), connections, self._around(step):
             called = self._call_on_loop(step) if _begins_tasks(self._function) else self._call_on_thread(step)
             result = self._awaited(level, step, called, timeout)
-        _check_committed(step, watch)
+        _check_committed(step, watch, connections)
         return self.encoded(step, result, results)
+
+    def _connections(self) -> GivenConnections:
+        arguments = (*self._values, *self._names.values()) if self.kind == "function" else ()
+        return GivenConnections(self._function, arguments, self._level.depth)
 
     def _watch(self) -> "Optional[Watch]":
         """A turn commits with its step. ``AdaptedConnection`` shows SQLAlchemy 1.4.24, the oldest that will do."""
@@ -305,11 +312,11 @@ class Work:
         return request is None or contextvars.Context().run(lambda: request.is_abandoned)
 
 
-def _check_committed(step: _quark.OpenStep, watch: "Optional[Watch]") -> None:
-    if watch is not None and watch.has_left_changes():
+def _check_committed(step: _quark.OpenStep, watch: "Optional[Watch]", connections: GivenConnections) -> None:
+    if connections.has_left_rows or watch is not None and watch.has_left_changes():
         raise Unstorable(
-            f"the step {step.name!r} has left changes in an open transaction of SQLAlchemy, whose rollback would undo "
-            "them while the step stays done; commit within the step, or make its function atomic"
+            f"the step {step.name!r} has left changes in an open transaction, whose rollback would undo them while the "
+            "step stays done; commit within the step, or make its function atomic"
         )
 
 
