@@ -112,9 +112,13 @@ class Model(Record):
             members = self._with_both_keys(shown)
         except Exception:
             members = {}
+        left_out = [field for field in self.without_null if getattr(value, field.name) is None]
+        for field in left_out:
+            members.pop(field.key, None)
+            members.pop(self._shown_as.get(field.key, field.key), None)
 
         def replace(fields: Iterable[Field]) -> None:
-            for field in fields:
+            for field in (field for field in fields if field not in left_out):
                 members[field.key] = self.dump_field(field, getattr(value, field.name), writing, note)
                 if self._shown_as.get(field.key) in members:
                     members[self._shown_as[field.key]] = members[field.key]

@@ -87,6 +87,12 @@ class Record(Form):
         """True if an object that this class had written would have a further member."""
         return any(field.key not in stored and getattr(field.default, "value", None) is not _ABSENT for field in self.fields)
 
+    @cached_property
+    def without_null(self) -> List[Field]:
+        """The fields whose default None contradicts their annotation, as in ``name: str = None``. That None is left out."""
+        with_none = [field for field in self.fields if getattr(field.default, "value", _ABSENT) is None]
+        return [field for field in with_none if not _takes_null(field.form, self.codec)]
+
     def own_facts(self, cls: type) -> Dict[str, Any]:
         bases = [base.__name__ for base in cls.__mro__[1:] if base.__module__.partition(".")[0] not in _LIBRARIES]
         return {**super().own_facts(cls), "bases": bases} if bases else super().own_facts(cls)
@@ -174,7 +180,7 @@ class Record(Form):
         note: Members = {}
         for field in self.fields:
             item = self.item(value, field)
-            if item is _ABSENT:
+            if item is _ABSENT or item is None and field in self.without_null:
                 writing.is_sure = False
             elif type(item) is field.form.cls and type(item) in (str, int, bool):
                 members[field.key] = item
@@ -273,6 +279,14 @@ def note_of(codec: Codec, members: Optional[Members], facts: Facts) -> Members:
     if members and NOTE in members and not (facts and "has_no_note" in facts):
         return {**(facts or {}), **codec.plain(members[NOTE])}
     return facts or {}
+
+
+def _takes_null(form: Form, codec: Codec) -> bool:
+    try:
+        form.load(codec.encode(None), None)
+    except Exception:
+        return False
+    return True
 
 
 def _is_slot(cls: type, name: str) -> bool:
@@ -382,6 +396,10 @@ class Struct(Record):
         members, note = super().members(value, writing)
         members = {**self._tag, **members}
         return list(members.values()) if self._config.array_like else members, note
+
+    @cached_property
+    def without_null(self) -> List[Field]:
+        return [] if self._config.array_like else super().without_null
 
     def members_in(self, data: bytes) -> Members:
         if not self._config.array_like:
