@@ -135,6 +135,17 @@ class Project:
         return json.loads(ended.stdout)
 
     @contextlib.contextmanager
+    def plain_worker(self, module):
+        """Runs `quark run` with a module that sets Django up itself."""
+        file = self.folder / f"{module.replace('.', '/')}.py"
+        file.write_text(f"import django\ndjango.setup()\n{file.read_text()}")
+        options = {"stderr": subprocess.STDOUT, "env": None, "cwd": self.folder}
+        with command_for_tests.child("run", module, command=[sys.executable, "-m", "quark"], **options) as running:
+            running.wait_for("^running ")
+            yield running
+            assert running.end(signal.SIGTERM) == 0
+
+    @contextlib.contextmanager
     def silo(self, *words):
         """Runs `manage.py quark` from another folder."""
         command = [sys.executable, str(self.folder / "manage.py"), "quark"]

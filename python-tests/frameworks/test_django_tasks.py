@@ -361,8 +361,8 @@ def block_in_step() -> None:
 """
 
 
-@both_databases
-def test_a_step_within_a_transaction_of_its_job_holds_that_before_it_runs(app, is_sqlite):
+@pytest.mark.parametrize(("is_sqlite", "is_managed"), [(False, True), (True, True), (False, False)])
+def test_a_step_within_a_transaction_of_its_job_holds_that_before_it_runs(app, is_sqlite, is_managed):
     app.write({"shop/tasks.py": TASKS + STEP_IN_BLOCK})
     app.migrate()
     code = """
@@ -375,7 +375,7 @@ def test_a_step_within_a_transaction_of_its_job_holds_that_before_it_runs(app, i
         block_in_step.start().result(20)
         print(*Row.objects.values_list("text", flat=True))
         """
-    with app.silo():
+    with app.silo() if is_managed else app.plain_worker("shop.tasks"):
         said = app.view(code)
     assert said.count("the step 'write' begins within transaction.atomic() on 'default'") == 2, said
     assert said.endswith("\nkept")

@@ -8,6 +8,7 @@ from typing import Any, Callable, NamedTuple, Optional, Protocol
 
 from .. import _quark
 from .._runtime import configuration, logging, process
+from .._runtime.around import Around
 from .._runtime.configuration import Source
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
@@ -99,6 +100,9 @@ class Framework(Protocol):
 
     def variables(self) -> dict[str, str]:
         """Returns the settings of a worker, such as ``listen``."""
+
+    def around_runs(self) -> Around:
+        """Returns what surrounds each run of a worker, and looks after its connections and transactions."""
 
     def has_lost_all_connections(self) -> bool:
         """Returns whether jobs that were given up hold all that jobs may have."""

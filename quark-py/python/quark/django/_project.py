@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Callable
+from typing import Any
 
 import django
 from django import conf
@@ -20,7 +20,7 @@ from django.utils.module_loading import module_has_submodule
 from .._runtime.logging import warn_once
 from .._command.run.discovery import check_crons, defined
 from .._runtime import around as surroundings
-from .._runtime.around import Run
+from .._runtime.around import Around, Run
 from .._tasks.task import Task, all_tasks
 from . import _connections, _settings
 
@@ -120,15 +120,21 @@ def closed_afterwards(run: Run) -> "contextlib.AbstractContextManager[None]":
     return _connections.renewed(is_job=run.kind in ("job", "step"), closes_all=True)
 
 
-def silo_options(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]" = _renewed) -> dict[str, Any]:
-    """Returns the setting's options, with the actors and tasks. `connections` surrounds each run."""
+def silo_options() -> dict[str, Any]:
+    """Returns the setting's options, with the actors and tasks."""
     _connections.watch_all_threads()
-    return {**options_without_work(connections), **work()}
-
-
-def options_without_work(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:
-    """Returns the setting's options alone. The silo puts the project's ``around`` within `connections`."""
     _settings.install()
+    return {**_settings.own_options(), **work()}
+
+
+def around_in_worker() -> Around:
+    """Returns what surrounds each run of a worker."""
+    _connections.watch_all_threads()
+    return _around(_renewed)
+
+
+def _around(connections: Around) -> Around:
+    """The silo puts the project's ``around`` within `connections`."""
     surroundings.between_steps, surroundings.open_transaction = _connections.between_steps, _connections.open_block
 
     @contextlib.contextmanager
@@ -136,10 +142,16 @@ def options_without_work(connections: "Callable[[Run], contextlib.AbstractContex
         with connections(run), _connections.noting_blocks(run):
             yield
 
-    return {**_settings.own_options(), "around": around}
+    return around
 
 
-def options_for_tests(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:
+def options_without_work(connections: Around) -> dict[str, Any]:
+    """Returns the setting's options alone. `connections` surrounds each run."""
+    _settings.install()
+    return {**_settings.own_options(), "around": _around(connections)}
+
+
+def options_for_tests(connections: Around) -> dict[str, Any]:
     """Returns those that a test cluster does not replace."""
-    kept = "actors tasks around handler handlers placement default_timeout max_payload max_state max_tasks".split()
-    return {name: value for name, value in silo_options(connections).items() if name in kept}
+    kept = "actors tasks handler handlers placement default_timeout max_payload max_state max_tasks".split()
+    return {name: value for name, value in silo_options().items() if name in kept} | {"around": _around(connections)}

@@ -11,6 +11,7 @@ from django.utils.functional import Promise
 
 from .. import _quark
 from .._workflows.step_levels import is_in_atomic_task, running_steps
+from .._runtime.around import Around
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._silo import stores
 from .._silo.stores import Location
@@ -21,7 +22,7 @@ from .._sql.signals import Signal
 from .._sql.statements import Execute, Statement
 from .._sql.turns import Function
 from .._tasks import eager, signalling
-from . import _client, _connections, _eager, _internals, _pending, _settings, _test_cases
+from . import _client, _connections, _eager, _internals, _pending, _project, _settings, _test_cases
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -86,6 +87,10 @@ class Django:
     def variables(self) -> dict[str, str]:
         """Returns what ``manage.py quark`` gives to its workers."""
         return _settings.variables()
+
+    def around_runs(self) -> Around:
+        """Returns it for ``manage.py quark``, and for a program that calls ``django.setup()`` itself."""
+        return _project.around_in_worker()
 
     def has_lost_all_connections(self) -> bool:
         """Returns whether jobs that were given up hold all that jobs may have to one database."""

@@ -14,6 +14,8 @@ from typing import Any, Callable, Dict, List, Mapping, Sequence
 from ..._actors.base import Actor
 from ..._actors.encoding import methods_of
 from ..._actors.functions import functions_of
+from ..._runtime.around import Surroundings
+from ..._silo import stores
 from ..._tasks.task import Task, all_tasks
 from .. import output
 from ..options import UsageError
@@ -57,6 +59,10 @@ class Program:
             raise _refused(f"{' and '.join(self._lifespans)} yields no actors, tasks or handlers")
         if warns:
             _warn_of_imported(actors, self._modules)
+        if actors and stores.framework is not None:
+            own = [options["around"]] if options.get("around") is not None else []
+            outer = stores.framework.around_runs()
+            options["around"] = Surroundings(outer, *own).of if own else outer
         tasks = [task for task in actors if isinstance(task, Task)]
         return {**options, "actors": [actor for actor in actors if not isinstance(actor, Task)], "tasks": tasks}
 
