@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
+from datetime import timedelta
 
 import pytest
 
@@ -69,6 +70,40 @@ async def played(test_cluster, task, days=3, **options):
         await settle()
         info = await job.info()
         return await job.result(LIMIT) if info.status == "done" else info
+
+
+@pytest.mark.parametrize("is_async", [True, False])
+async def test_a_replay_gets_the_times_that_the_first_run_has_read(quark_cluster, is_async):
+    def waits():
+        end = quark.now() + timedelta(days=2.5)
+        for day in itertools.takewhile(lambda _: quark.now() < end, itertools.count()):
+            yield quark.step(f"poll {day}", lambda: runs.append(quark.now()))
+            yield quark.sleep(f"night {day}", DAY)
+
+    async def polls() -> None:
+        for wait in waits():
+            await wait
+
+    def polls_blocking() -> None:
+        for wait in waits():
+            wait.blocking()
+
+    assert await played(quark_cluster, quark.task(polls if is_async else polls_blocking), days=5) is None
+    assert [(time - runs[0]).days for time in runs] == [0, 1, 2]
+
+
+async def test_a_retry_reads_the_time_anew_and_a_new_reading_in_the_past_holds_no_job(quark_cluster):
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(DAY, DAY)))
+    async def looks_late() -> None:
+        if runs:
+            quark.now()
+        await quark.step("first", nothing)
+        runs.append(quark.now())
+        if len(runs) == 1:
+            raise ConnectionError
+
+    assert await played(quark_cluster, looks_late) is None
+    assert runs[1] - runs[0] > timedelta(hours=1)
 
 
 async def test_each_kind_of_request_is_made_once_and_keeps_its_answer(quark_cluster, each_store, caplog):

@@ -18,7 +18,7 @@ use crate::engine::limits::keeper;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
-use crate::rules::runs::{Halt, JobRun, recall};
+use crate::rules::runs::{Halt, JobRun, recall, recall_time};
 use crate::rules::workflows::{Activity, Journal, Level, StepPath, Witness};
 use crate::values::letter::{Letter, OutgoingMessage};
 
@@ -171,6 +171,13 @@ impl Steps {
     #[must_use]
     pub fn recall(&self, request: &Asked<'_>) -> Recall {
         recall(self.job(), self.level, request)
+    }
+
+    /// Takes the time in Unix seconds, and returns that of the first run which has read the clock here. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recall_time(&self, now: f64) -> f64 {
+        recall_time(self.job(), self.level, now)
     }
 
     /// Returns what learns of the jobs that this one starts.

@@ -31,7 +31,6 @@ from . import blocking, testing
 from ._actors.refusals import ActorError, JobCancelled, JobFailed, StepFailed
 from ._quark import Envelope, HashRanges, HashRing, Request, __version__, hash
 from ._runtime.around import Run
-from ._runtime.clock import now
 from ._runtime.errors import *
 from ._runtime.requests import current_request, operation_id
 from ._runtime.types import Explanation, Health, MembershipEvent, OwnershipChange, Reminder, SiloInfo, SiloStatus, Tls
@@ -152,6 +151,7 @@ if TYPE_CHECKING:
     from ._silo.references import ref
     from ._actors.retries import Retry, RetryLater
     from ._workflows.races import Race, Winner, race
+    from ._workflows.recorded_time import now
     from ._workflows.step_levels import CurrentStep, current_step, in_job, is_replaying, skip_replayed
     from ._workflows.step_options import RESULT, Limit
     from ._workflows.steps import Step, Wait, sleep, step, until
@@ -176,6 +176,7 @@ else:
         **dict.fromkeys(("Entries", "States"), "_actors.following"),
         **dict.fromkeys(("Retry", "RetryLater"), "_actors.retries"),
         **dict.fromkeys(("CurrentStep", "current_step", "in_job", "is_replaying", "skip_replayed"), "_workflows.step_levels"),
+        "now": "_workflows.recorded_time",
         **dict.fromkeys(("Race", "Winner", "race"), "_workflows.races"),
         **dict.fromkeys(("Step", "Wait", "sleep", "step", "until"), "_workflows.steps"),
         **dict.fromkeys(("RESULT", "Limit"), "_workflows.step_options"),

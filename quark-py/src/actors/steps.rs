@@ -177,6 +177,10 @@ impl Steps {
         Recordings::of(py, vec![self.0.recall(&signal_of(signal)?.asked(task, id))])
     }
 
+    fn recall_time(&self, now: f64) -> f64 {
+        self.0.recall_time(now)
+    }
+
     fn witness(&self) -> Witness {
         Witness::of(&self.0)
     }

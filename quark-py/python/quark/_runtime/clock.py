@@ -14,10 +14,7 @@ networks: "dict[str, _quark.Network]" = {}
 
 
 def now() -> datetime:
-    """Returns the current time, in UTC. In a :class:`quark.testing.Cluster`, :meth:`~quark.testing.Cluster.advance` moves it.
-
-    In the methods of an actor it is the time of the store, by which reminders and messages become due.
-    """
+    """Returns the current time, also in a replay. In the methods of an actor, it is that of the store."""
     owner = running.get()
     stored = None if owner is None else owner.store_time
     return datetime.fromtimestamp(_quark.now(cluster.get()) if stored is None else stored, timezone.utc)
