@@ -108,6 +108,21 @@ async def test_a_step_that_leaves_no_change_is_stored(engine, quark_cluster):
     assert await result_of(quark_cluster, in_session(autocommit, inserts)) is None
 
 
+@pytest.mark.parametrize("write", [inserts, adds])
+async def test_no_attempt_runs_on_the_changes_of_the_last(engine, write, quark_cluster):
+    def books(session, attempts):
+        attempts.append(write(session, None))
+        raise ConnectionError
+
+    def order():
+        attempts = []
+        with orm.Session(engine) as session, pytest.raises(quark.StepFailed, match="an earlier attempt has left"):
+            quark.step("work", books, session, attempts).retry(quark.Retry(attempts=2, pauses=(0.01, 0.01))).blocking()
+        return len(attempts)
+
+    assert await result_of(quark_cluster, order) == 1
+
+
 async def test_the_transaction_around_a_test_does_not_count(engine, quark_cluster):
     with engine.connect() as connection:
         connection.begin()

@@ -11,6 +11,7 @@ import psycopg
 import psycopg2
 import psycopg2.extras
 import pytest
+import sqlalchemy
 
 import quark
 from drivers import database, server  # noqa: F401
@@ -18,8 +19,12 @@ from support import LIMIT
 
 PROBLEM = "the step '(outer/)?work' has left changes in an open transaction"
 INSERT = "INSERT INTO invoice (item) VALUES ({})"
+SOON = quark.Retry(attempts=2, pauses=(0.01, 0.01))
 
 shared = None
+
+
+class Declined(quark.ActorError): ...
 
 
 @pytest.fixture
@@ -72,6 +77,11 @@ def through_cursor(cursor, statement):
     cursor.execute(statement)
 
 
+def skips_bad_rows(connection):
+    with contextlib.suppress(psycopg.Error, psycopg2.Error, sqlite3.Error):
+        run(connection, INSERT.format(1), INSERT.format(1))
+
+
 def nested(connection):
     quark.step("work", run, connection, INSERT.format(1)).blocking()
     connection.commit()
@@ -90,6 +100,7 @@ WAYS = {
     "method": lambda connection: quark.step("work", connection.cursor().executemany, INSERT.format(1), [()]),
     "nested": lambda connection: quark.step("outer", nested, connection),
     "second write": after_a_write_of_the_job,
+    "aborted": lambda connection: quark.step("work", skips_bad_rows, connection),
 }
 
 
@@ -102,6 +113,50 @@ async def test_a_step_fails_if_its_rows_are_not_committed(connect, way, quark_cl
 
     with pytest.raises(quark.JobFailed, match=PROBLEM):
         await result_of(quark_cluster, order)
+
+
+async def test_the_raw_connection_of_an_engine_counts(path, quark_cluster):
+    def order():
+        engine = sqlalchemy.create_engine(f"sqlite:///{path}", poolclass=sqlalchemy.NullPool)
+        with contextlib.closing(engine.raw_connection()) as connection:
+            WAYS["argument"](connection).blocking()
+
+    with pytest.raises(quark.JobFailed, match=PROBLEM):
+        await result_of(quark_cluster, order)
+
+
+def books(connection, failure):
+    run(connection, "INSERT INTO invoice (item) VALUES (NULL)")
+    if quark.current_step().attempt == 1:
+        raise failure
+    connection.commit()
+
+
+def count(connection):
+    (cursor := connection.cursor()).execute("SELECT * FROM invoice")
+    return len(cursor.fetchall())
+
+
+async def test_the_rows_of_a_failed_attempt_are_rolled_back(connect, quark_cluster):
+    def order():
+        with connect() as connection:
+            with contextlib.suppress(Declined):
+                quark.step("refuses", books, connection, Declined()).blocking()
+            quark.step("work", books, connection, ConnectionError()).retry(SOON).blocking()
+            return count(connection)
+
+    assert await result_of(quark_cluster, order) == 1
+
+
+async def test_no_attempt_runs_on_the_rows_of_the_last_within_a_transaction_of_the_job(connect, quark_cluster):
+    def order():
+        with connect() as connection:
+            run(connection, INSERT.format(1))
+            with pytest.raises(quark.StepFailed, match="an earlier attempt has left changes"):
+                quark.step("work", books, connection, ConnectionError()).retry(SOON).blocking()
+            return count(connection)
+
+    assert await result_of(quark_cluster, order) == 2
 
 
 async def test_a_step_on_a_thread_fails_too(connect, quark_cluster):
@@ -122,8 +177,7 @@ async def test_a_step_that_leaves_no_row_is_stored(connect, quark_cluster):
             run(connection, INSERT.format(2))
             quark.step("reads after a write of the job", run, connection, read).blocking()
             quark.step("commits", connection.commit).blocking()
-            (cursor := connection.cursor()).execute("SELECT item FROM invoice")
-            return len(cursor.fetchall())
+            return count(connection)
 
     assert await result_of(quark_cluster, order) == 2
 

@@ -38,7 +38,7 @@ from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import UnfitResult, name_of, problem, shortened
-from .given_connections import GivenConnections
+from .given_connections import INHERITED, GivenConnections
 from .step_levels import Level
 from .step_options import Undo
 
@@ -145,6 +145,9 @@ class Work:
     seconds: Optional[float] = None
     #: Why the result of its last attempt is not stored as it was.
     unfit: Optional[str] = None
+    #: What has followed the transactions of its last attempt.
+    _last_watch: "Optional[Watch]" = None
+    _last_connections: Optional[GivenConnections] = None
 
     def __init__(
         self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any]
@@ -160,11 +163,25 @@ class Work:
 
     def arguments(self) -> bytes:
         """Returns the arguments that can be stored, to compare them."""
-        found = []
-        for name, value in [*enumerate(self._values), *sorted(self._names.items())]:
+        return b"".join(self._encoded_arguments().values())
+
+    def _encoded_arguments(self) -> dict[object, bytes]:
+        found: dict[object, bytes] = {}
+        for name, value in [*enumerate(self._values, 1), *sorted(self._names.items())]:
             with contextlib.suppress(Exception):
-                found.append(msgspec.json.encode([name, value], order="deterministic"))
-        return b"".join(found)
+                found[name] = msgspec.json.encode([name, value], order="deterministic", enc_hook=_fields_of_model)
+        return found
+
+    def _arguments_in_test(self) -> dict[object, bytes]:
+        return self._encoded_arguments() if self.kind == "function" and self._level.steps.compares_arguments else {}
+
+    def _check_unchanged(self, step: _quark.OpenStep, before: dict[object, bytes]) -> None:
+        for name, encoded in self._encoded_arguments().items() if before else ():
+            if before.get(name, encoded) != encoded:
+                raise Unstorable(
+                    f"the step {step.name!r} has changed its argument {name!r}, which a replay would not do; return "
+                    "the new value, or let the function change a copy"
+                )
 
     def _call(self, step: _quark.OpenStep) -> Any:
         step.begins()
@@ -172,7 +189,7 @@ class Work:
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         """Makes an attempt, and returns the encoded result."""
-        watch, connections = self._watch(), self._connections()
+        watch, connections, arguments = self._watch(), self._connections(), self._arguments_in_test()
         if _is_async(self._function) or _begins_tasks(self._function):
             async with connections:
                 with self._around(step):
@@ -185,6 +202,7 @@ class Work:
                     result = await self._without_exit(result)
                 self._note_interruption(step)
         _check_committed(step, watch, connections)
+        self._check_unchanged(step, arguments)
         return self.encoded(step, result, results)
 
     def _note_interruption(self, step: _quark.OpenStep) -> None:
@@ -229,16 +247,19 @@ class Work:
             return self._call_on_thread(step)
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
-        level, watch, connections = running_step.get(), self._watch(), self._connections()
+        level, arguments = running_step.get(), self._arguments_in_test()
+        watch, connections = self._watch(), self._connections()
         with CodeOnThread(level.job), connections, self._around(step):
             called = self._call_on_loop(step) if _begins_tasks(self._function) else self._call_on_thread(step)
             result = self._awaited(level, step, called, timeout)
         _check_committed(step, watch, connections)
+        self._check_unchanged(step, arguments)
         return self.encoded(step, result, results)
 
     def _connections(self) -> GivenConnections:
         arguments = (*self._values, *self._names.values()) if self.kind == "function" else ()
-        return GivenConnections(self._function, arguments, self._level.depth)
+        self._last_connections = GivenConnections(self._function, arguments, self._level.depth, self._last_connections)
+        return self._last_connections
 
     def _watch(self) -> "Optional[Watch]":
         """A turn commits with its step. ``AdaptedConnection`` shows SQLAlchemy 1.4.24, the oldest that will do."""
@@ -246,7 +267,10 @@ class Work:
             return None
         from .open_changes import Watch
 
-        return Watch((*self._values, *self._names.values()))
+        if self._last_watch is not None and self._last_watch.has_left_changes():
+            raise RuntimeError(INHERITED)
+        self._last_watch = Watch((*self._values, *self._names.values()))
+        return self._last_watch
 
     def _around(self, step: _quark.OpenStep) -> contextlib.AbstractContextManager[None]:
         """Returns the silo's ``around`` for an attempt. A call has it in the actor that is called."""
@@ -310,6 +334,11 @@ class Work:
             return not level.steps.needs_clean_up
         request = self._level.job.request
         return request is None or contextvars.Context().run(lambda: request.is_abandoned)
+
+
+def _fields_of_model(value: Any) -> Any:
+    """Raises an error for what is no model of pydantic."""
+    return {name: getattr(value, name) for name in type(value).model_fields}
 
 
 def _check_committed(step: _quark.OpenStep, watch: "Optional[Watch]", connections: GivenConnections) -> None:
