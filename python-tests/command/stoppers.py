@@ -72,6 +72,19 @@ def poison() -> None:
     os._exit(1)
 
 
+def render(name: str) -> None:
+    note(f"begins {name}")
+    time.sleep(0.5)
+    if name == "poison":
+        os._exit(1)
+    time.sleep(2)
+
+
+@quark.task
+async def under_a_limit(name: str) -> None:
+    await quark.step("render", render, name).limit(quark.Limit("renderer", at_once=4))
+
+
 @quark.task
 def bad_upload(number: int) -> None:
     if f"crashed {number}" not in noted():

@@ -175,6 +175,21 @@ def test_a_job_that_crashes_each_worker_is_given_up():
     assert [job.status() for job in jobs] == ["failed", "done"]
 
 
+@pytest.mark.one_python
+@pytest.mark.timeout(300)
+def test_suspects_run_one_at_a_time_also_after_their_wait_for_a_limit():
+    jobs = [stoppers.under_a_limit.start(name) for name in ("poison", "ann", "bob")]
+
+    def have_ended():
+        return all(job.info().ended for job in jobs)
+
+    while not have_ended():
+        with fragile_worker() as process:
+            wait_until(lambda: have_ended() or process.poll() is not None, "a crash or the end")
+    assert [job.status() for job in jobs] == ["failed", "done", "done"]
+    assert begun().count("ann") <= 3 and begun().count("bob") <= 3
+
+
 def test_a_cancelled_job_does_not_repeat_the_step_that_has_crashed_its_worker():
     job = stoppers.charge_and_die.start()
     with fragile_worker() as process:

@@ -137,6 +137,26 @@ async def a_cancellation_holds_for_the_successor(stage):
 
 
 @scenario(max_tasks=1)
+async def a_child_that_the_end_of_its_parent_could_not_interrupt_is_done(stage):
+    @quark.task
+    async def sends_errand() -> int:
+        return await quark.step("child", errand, str(stage.gate))
+
+    async with quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, tasks=[sends_errand]):
+        parent = await start(stage, sends_errand)
+        await stage.gate.reached()
+        child = errand.ajob((await parent.steps())[0].child)
+        await parent.cancel()
+        await info_when(parent, lambda info: info.ended)
+        is_interrupted = stage.host.name in ("async", "rust")
+        if not is_interrupted:
+            await stage.run()
+            stage.gate.open()
+        info = await info_when(child, lambda info: info.ended)
+        assert info.status == ("cancelled" if is_interrupted else "done")
+
+
+@scenario(max_tasks=1)
 async def a_task_waits_for_a_free_slot_of_any_worker(stage):
     first = await start(stage, errand, str(stage.gate))
     await stage.gate.reached()

@@ -8,7 +8,7 @@ use crate::engine::jobs::endings::end_with_verdict;
 use crate::engine::jobs::reads;
 use crate::engine::runs::scope::RunScope;
 use crate::rules::jobs::StoredJob;
-use crate::rules::jobs::verdicts::children_cancelled;
+use crate::rules::jobs::verdicts::{WITH_PARENT, children_cancelled};
 use crate::storage::jobs::JobRow;
 
 /// The number of jobs that are dealt with at once.
@@ -36,8 +36,7 @@ pub(crate) async fn carry_out(executor: &Executor, scope: &RunScope<'_>) -> Resu
 }
 
 async fn pass_on(scope: &RunScope<'_>, job: &StoredJob) -> Result<()> {
-    let changes =
-        children_cancelled(&reads::entries(scope.link, job.id()).await?, "was cancelled with its parent");
+    let changes = children_cancelled(&reads::entries(scope.link, job.id()).await?, WITH_PARENT);
     if !changes.is_empty() {
         scope.commit(job.rows(changes)).await?;
     }

@@ -13,7 +13,7 @@ use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
 use crate::persist::{MAX_DRIFT, StoredState};
 use crate::rules::jobs::StoredJob;
-use crate::rules::jobs::verdicts::children_cancelled;
+use crate::rules::jobs::verdicts::{WITH_PARENT, children_cancelled};
 use crate::rules::runs::{Event, JobRun, Run};
 use crate::rules::workflows::{Departure, Entries, Entry, EntryKind, Journal, News, StepPath};
 use crate::storage::commit::{Outcome, RowChange};
@@ -340,9 +340,7 @@ impl JournalStore {
 
     /// Has the children cancelled that have not ended.
     pub(crate) async fn cancel_children(&self) -> Result<()> {
-        let rows = self
-            .row()
-            .rows(self.journal().entries(|all| children_cancelled(all, "was cancelled with its parent")));
+        let rows = self.row().rows(self.journal().entries(|all| children_cancelled(all, WITH_PARENT)));
         if rows.is_empty() { Ok(()) } else { self.commit(rows).await }
     }
 

@@ -18,7 +18,7 @@ use super::journal_store::JournalStore;
 use crate::base::clock::{Clock, OneTime};
 use crate::base::haste;
 use crate::persist::StoreLink;
-use crate::rules::runs::{Event, JobRun};
+use crate::rules::runs::{Event, JobRun, Run};
 use crate::rules::workflows::{Journal, Thread};
 use crate::storage::{ActorKey, hints};
 
@@ -179,9 +179,12 @@ impl<'a> Rests<'a> {
             sleep(haste::wait(NEW_THREAD)).await;
         }
         self.outwait_live_code(doubted).await;
-        self.acquitted.notify_one();
+        let is_acquitted = !job.read(Run::waits_as_suspect);
+        if is_acquitted {
+            self.acquitted.notify_one();
+        }
         journal.unused_places().iter().for_each(|path| self.store.free_place(path, None));
-        if has_crashed {
+        if has_crashed && is_acquitted {
             // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
             drop(
                 self.link.commit_rows(job.stored_job().actor().clone(), job.held_after(Event::Rested)).await,

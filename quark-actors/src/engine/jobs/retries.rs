@@ -12,6 +12,7 @@ use crate::persist::rows::Rows;
 use crate::rules::jobs::{JobId, StoredJob, verdicts};
 use crate::rules::workflows::{Entries, Entry, EntryKind, Retrial, StepPath};
 use crate::storage::commit::RowChange;
+use crate::storage::jobs::JobStatus;
 use crate::values::step_failed::JobError;
 
 /// The number of children that are read at once.
@@ -101,6 +102,7 @@ pub(crate) async fn family(link: &StoreLink, job: &StoredJob) -> Result<Family> 
         for row in
             children(link, &Retrial::new(&entries, &cause)).await?.into_iter().filter_map(|child| child.row)
         {
+            family.has_done_child |= row.status() == JobStatus::Done;
             if row.record().has_sent_undos || row.history().cleaned_up.is_some() {
                 family.has_undone_child = true;
             } else {

@@ -65,9 +65,7 @@ impl Shared {
             self.wait_for_slots(limit).await?;
         }
         let mut rows = vec![verdicts::retried(&child, retries)];
-        rows.extend(
-            self.journal().verdict().map(|_| verdicts::cancelled(&child, "was cancelled with its parent")),
-        );
+        rows.extend(self.journal().verdict().map(|_| verdicts::cancelled(&child, verdicts::WITH_PARENT)));
         self.store(begun.with_number(retries + 1), rows).await.map(|()| self.tell_of_beginning())
     }
 

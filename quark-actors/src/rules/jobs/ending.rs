@@ -17,7 +17,7 @@ use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
 use super::reported::Reported;
 use super::stored::StoredJob;
-use super::verdicts::{self, children_cancelled};
+use super::verdicts::{self, PARENT_HAS_ENDED, children_cancelled};
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
 use crate::rules::runs::history::History;
@@ -41,7 +41,6 @@ pub(crate) const ON_JOB_END: &str = "on_job_end";
 const UNDOS: (usize, usize) = (1_000, 2 << 20);
 /// The least time for which a job is remembered whose end has started a failure handler.
 const FOR_HANDLER: Duration = Duration::from_secs(72 * 3600);
-const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
 const HAS_DOUBTS: &str = "a job has ended, and nobody knows whether these steps with a compensation have taken effect; see `quark jobs show`";
 
 fn has_hook(context: &TypeContext) -> bool {
@@ -294,7 +293,7 @@ impl JobEnd<'_> {
         if progress.is_problem && policy.retention == Retention::UntilDismissed {
             (progress.wakes, progress.kept_until, progress.keep_ms) =
                 (None, None, Some(kept.as_millis() as u64));
-        } else if body.parent.is_some() && status.may_be_retried() {
+        } else if body.parent.is_some() && (status.may_be_retried() || self.entries.verdict().is_some()) {
             // Its expiry asks the parent.
             progress.kept_until = None;
         }

@@ -186,10 +186,11 @@ impl StoredJob {
         Some(&self.progress.replaced_by).filter(|id| !id.is_empty())?.parse().ok()
     }
 
-    /// Returns the job that may need this one beyond its own time: the target of an alias, or the parent that may retry it.
+    /// Returns the job that may need this one beyond its own time: the target of an alias, or the parent that may retry it, or
+    /// has ended without its result.
     pub(crate) fn kept_for(&self) -> Option<JobId> {
-        let parent =
-            || self.body.parent.as_ref().filter(|_| self.status().may_be_retried())?.job.parse().ok();
+        let is_needed = self.status().may_be_retried() || self.row.verdict.is_some();
+        let parent = || self.body.parent.as_ref().filter(|_| is_needed)?.job.parse().ok();
         self.replaced_by().or_else(parent)
     }
 

@@ -16,6 +16,13 @@ use crate::values::start_options::time_text;
 
 /// How a job was cancelled by its handle, a command or the page.
 pub(crate) const BY_CALLER: &str = "was cancelled";
+/// How a child was cancelled for the sake of its parent.
+pub(crate) const WITH_PARENT: &str = "was cancelled with its parent";
+pub(crate) const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
+
+pub(crate) fn is_for_parent(verdict: &Error) -> bool {
+    [WITH_PARENT, PARENT_HAS_ENDED].contains(&verdict.message())
+}
 
 /// Returns true for a verdict that also holds for the job's successors: any cancellation, but no time limit.
 pub(crate) fn ends_loop(verdict: &Error) -> bool {

@@ -174,6 +174,7 @@ impl JobRun {
             (Event::Returned, Some(Err(error))) => {
                 Event::Failed(unfit_result(error.clone().with_delivered(Delivered::Yes)))
             }
+            (Event::Returned, _) if self.has_outrun_its_parent() => Event::ReturnedUntold,
             (Event::Refused(error), _) if self.was_held_up_by_branch(&error) => {
                 Event::RefusedBefore(error.with_explicit_refusal(true))
             }

@@ -99,6 +99,8 @@ pub(crate) enum Event {
     Rejected(Error),
     /// A job's method has ended in this way.
     Returned,
+    /// It has returned after a cancellation that it never learned of, and that yields to its result.
+    ReturnedUntold,
     Refused(Error),
     /// The method has failed, or the turn of a message is not stored.
     Failed(Error),
@@ -181,6 +183,7 @@ impl Event {
         matches!(
             self,
             Self::Returned
+                | Self::ReturnedUntold
                 | Self::Refused(_)
                 | Self::RefusedBefore(_)
                 | Self::Failed(_)
@@ -459,9 +462,9 @@ impl Run {
                 self.history.watched = None;
                 Recording(Ending::GivenUp(error))
             }
+            (Running, Event::Returned) | (Stopping, Event::ReturnedUntold) => Recording(Ending::Done),
             (Stopping, event) if event.ends_method() => self.released(),
             (Running | Committing { .. }, Event::Abandoned) => self.released(),
-            (Running, Event::Returned) => Recording(Ending::Done),
             (Running, Event::Refused(error)) => Recording(Ending::GivenUp(error)),
             (Running, Event::Rejected(error) | Event::Failed(error)) => self.failed(error, true, cx),
             // The method has failed on top of turns that are lost.
@@ -570,11 +573,18 @@ impl Run {
     }
 
     fn rest(&mut self) {
+        let crashes = if self.waits_as_suspect() { self.history.crashes } else { 0 };
         if self.waits_for_limit && self.history.failures > 0 {
             self.history.put_crashes_aside();
         } else {
             self.history.rest();
         }
+        self.history.crashes = crashes;
+    }
+
+    /// Returns true if its wait does not clear it of its crashes, because the step that may have caused them runs after that wait.
+    pub(crate) fn waits_as_suspect(&self) -> bool {
+        self.waits_for_limit && self.history.crashes > 0
     }
 
     fn released(&mut self) -> State {

@@ -3,7 +3,7 @@
 //! Plain code is judged when it has ended, and atomic code just before its COMMIT. Both are functions here, so they cannot differ.
 //!
 //! 1. **Code whose run was stopped has no outcome.** But the end of a cancelled job stores, for a retry, that of a step which has
-//!    ended without knowing.
+//!    ended without knowing. A child without steps that was cancelled for its parent, and has returned without knowing, is done.
 //! 2. **Neither has code that has learned of its timeout or of its lost race**, because it may have left its work half done.
 //! 3. **Any other value after the timeout counts as a timeout.** That of a step with an undo is kept, because its effect could not be
 //!    undone otherwise. So is that of an actor's method, which another attempt would only fetch again.

@@ -3,7 +3,7 @@
 use quark_core::Result;
 
 use super::JobRun;
-use crate::rules::jobs::verdicts::stop_reason;
+use crate::rules::jobs::verdicts::{is_for_parent, stop_reason};
 use crate::rules::runs::code::StopReason;
 use crate::rules::runs::run::{Ending, Event, State};
 
@@ -75,6 +75,17 @@ impl JobRun {
             self.report(Event::CleansUp);
         }
         Ok(())
+    }
+
+    /// Returns true for a child without steps whose code has had no sign that it is cancelled for its parent. Its work is whole when it
+    /// returns, and the parent's retry must not repeat that.
+    pub(super) fn has_outrun_its_parent(&self) -> bool {
+        let (journal, is_cancelled) = (&self.journal, self.code.reason() == Some(StopReason::Cancelled));
+        is_cancelled
+            && journal.is_untold()
+            && !journal.is_used()
+            && !self.code.is_given_up()
+            && journal.verdict().is_some_and(|verdict| is_for_parent(&verdict))
     }
 
     /// Precedes the event with which the method of a job ends.

@@ -10,7 +10,7 @@ use super::JobRun;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::turn_changes::{Then, TurnChanges};
-use crate::rules::jobs::verdicts::children_cancelled;
+use crate::rules::jobs::verdicts::{WITH_PARENT, children_cancelled};
 use crate::rules::jobs::{JobEnd, JobRecord, places_freed};
 use crate::rules::runs::run::{Ending, Event, Run};
 use crate::rules::runs::surroundings::{remark_on_keys, report_hold};
@@ -86,7 +86,7 @@ impl JobRun {
         if let Some(verdict) = journal.verdict() {
             changes.extend(self.added(&[Entry::of_verdict(verdict)]));
             // The run may have ended before it has told them, and the job may wait for them.
-            changes.extend(journal.entries(|all| children_cancelled(all, "was cancelled with its parent")));
+            changes.extend(journal.entries(|all| children_cancelled(all, WITH_PARENT)));
         }
         changes
     }

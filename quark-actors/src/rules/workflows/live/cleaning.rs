@@ -136,6 +136,11 @@ impl Journal {
         self.lock().clean_up.has_only_asked = is_first || had_only_asked;
     }
 
+    /// Returns true if the clean-up has begun, and none of the job's code has learned of that.
+    pub(crate) fn is_untold(&self) -> bool {
+        self.is_cleaning_up() && !self.lock().clean_up.is_told(None)
+    }
+
     pub(crate) fn spoil_late_values(&self) {
         self.lock().clean_up.has_learned = true;
     }
