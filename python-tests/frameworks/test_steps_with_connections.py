@@ -159,6 +159,35 @@ async def test_no_attempt_runs_on_the_rows_of_the_last_within_a_transaction_of_t
     assert await result_of(quark_cluster, order) == 2
 
 
+async def test_a_step_in_a_branch_rolls_back_no_row_of_other_code(connect, quark_cluster):
+    has_begun, has_written = asyncio.Event(), asyncio.Event()
+
+    async def only_fails(connection):
+        has_begun.set()
+        await has_written.wait()
+        raise Declined
+
+    async def order():
+        with connect() as connection:
+            step = asyncio.ensure_future(quark.step("work", only_fails, connection))
+            await has_begun.wait()
+            run(connection, INSERT.format(1))
+            has_written.set()
+            await asyncio.gather(step, return_exceptions=True)
+            return count(connection)
+
+    assert await result_of(quark_cluster, order) == 1
+
+
+async def test_the_rows_of_a_temporary_table_do_not_count(database, quark_cluster):
+    def order():
+        with psycopg.connect(database.url) as connection:
+            statements = "CREATE TEMPORARY TABLE sums (total int)", "INSERT INTO sums VALUES (1)"
+            quark.step("work", run, connection, *statements).blocking()
+
+    assert await result_of(quark_cluster, order) is None
+
+
 async def test_a_step_on_a_thread_fails_too(connect, quark_cluster):
     async def order():
         with connect() as connection:

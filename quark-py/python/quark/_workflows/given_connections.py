@@ -5,8 +5,8 @@
    transaction may be that of another thread or of a test.
 2. **Only the step's own rows count**, so one that reads or locks rows may use any transaction.
 3. **Steps that use one connection side by side count as one**, and the last that ends is checked.
-4. **Such rows are rolled back if the attempt has begun their transaction.** Any other transaction may have the job's
-   rows or locks, so it stays open, and no further attempt runs within it.
+4. **Such rows are rolled back if the attempt has begun their transaction, and has had it alone.** Any other may have
+   the rows or the locks of other code, so it stays open, and no further attempt runs within it.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ from typing import Any, Callable, NamedTuple, Optional
 
 INHERITED = (
     "an earlier attempt has left changes in a transaction that is still open, and this one would make them twice; "
-    "let the step roll back when it fails"
+    "let the step roll back in an `except` block"
 )
 #: The classes of connections, each with its driver, and those that stand for one. No driver is ever imported.
 _DRIVERS = {
@@ -40,7 +40,7 @@ _WRITTEN = """
     SELECT txid_current_if_assigned(), written FROM (
         SELECT sum(pg_stat_get_xact_tuples_inserted(relation) + pg_stat_get_xact_tuples_updated(relation)
             + pg_stat_get_xact_tuples_deleted(relation))
-        FROM pg_locks
+        FROM pg_locks JOIN pg_class ON pg_class.oid = relation AND relpersistence <> 't'
         WHERE txid_current_if_assigned() IS NOT NULL AND pid = pg_backend_pid() AND mode = 'RowExclusiveLock'
     ) tables (written) WHERE written > 0
 """
@@ -70,7 +70,7 @@ class _Use:
 
     def __init__(self, connection: Any) -> None:
         self._connection, self.driver = connection, _driver_of(type(connection))
-        self.steps, self.before = 0, _Transaction(is_open=True)
+        self.steps, self.before, self.is_shared = 0, _Transaction(is_open=True), False
 
     async def transaction(self) -> _Transaction:
         """A connection that is closed or busy shows no writes."""
@@ -109,7 +109,7 @@ class _Use:
         left = await self.transaction() if self.steps == 1 else self.before
         if not left.is_open or left.written in (None, self.before.written) or self.steps > 1:
             return None
-        if not self.before.is_open:
+        if not (self.before.is_open or self.is_shared):
             with contextlib.suppress(Exception):  # asyncpg leaves that to the object of the transaction.
                 await self._connection.rollback() if self.driver in _AWAITED else self._connection.rollback()
         return left
@@ -123,9 +123,15 @@ class GivenConnections:
     """Surrounds an attempt of a step's function. Only ``async with`` looks at connections that must be awaited."""
 
     def __init__(
-        self, function: Callable[..., Any], arguments: Iterable[Any], depth: int, before: "Optional[GivenConnections]"
+        self,
+        function: Callable[..., Any],
+        arguments: Iterable[Any],
+        depth: int,
+        is_in_branch: bool,
+        before: "Optional[GivenConnections]",
     ) -> None:
         """`before` is that of the step's last attempt in this run."""
+        self._is_in_branch = is_in_branch
         given = [*arguments, getattr(function, "__self__", None)]
         for cell in function.__closure__ or () if type(function) is types.FunctionType else ():
             with contextlib.suppress(ValueError):  # Its variable has no value yet.
@@ -165,8 +171,9 @@ class GivenConnections:
         with _lock:
             for key, connection in self._connections.items():
                 if can_await or _driver_of(type(connection)) not in _AWAITED:
-                    self._uses[key] = _uses.setdefault(key, _Use(connection))
-                    self._uses[key].steps += 1
+                    use = self._uses[key] = _uses.setdefault(key, _Use(connection))
+                    use.steps += 1
+                    use.is_shared |= self._is_in_branch or use.steps > 1
             first = {key: use for key, use in self._uses.items() if use.steps == 1}
         try:
             for key, use in first.items():

@@ -180,7 +180,7 @@ class Work:
             if before.get(name, encoded) != encoded:
                 raise Unstorable(
                     f"the step {step.name!r} has changed its argument {name!r}, which a replay would not do; return "
-                    "the new value, or let the function change a copy"
+                    "the new value, or let the function change a copy; pass a test's double in a closure"
                 )
 
     def _call(self, step: _quark.OpenStep) -> Any:
@@ -258,7 +258,11 @@ class Work:
 
     def _connections(self) -> GivenConnections:
         arguments = (*self._values, *self._names.values()) if self.kind == "function" else ()
-        self._last_connections = GivenConnections(self._function, arguments, self._level.depth, self._last_connections)
+        level, waiter = self._level, running_step.get().waiter
+        is_in_branch = waiter is not None and id(waiter) != level.task
+        self._last_connections = GivenConnections(
+            self._function, arguments, level.depth, is_in_branch, self._last_connections
+        )
         return self._last_connections
 
     def _watch(self) -> "Optional[Watch]":
