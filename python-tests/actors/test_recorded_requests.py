@@ -12,7 +12,7 @@ import quark
 from boxes import Closed, each_store, fresh, runs  # noqa: F401
 from flows import DAY
 from quark.testing import Cluster
-from support import LIMIT, eventually
+from support import LIMIT, eventually, until
 
 SOON = quark.Retry(attempts=3, pauses=(0.01, 0.01))
 
@@ -104,6 +104,74 @@ async def test_a_retry_reads_the_time_anew_and_a_new_reading_in_the_past_holds_n
 
     assert await played(quark_cluster, looks_late) is None
     assert runs[1] - runs[0] > timedelta(hours=1)
+
+
+def present():
+    return quark.now()
+
+
+async def test_readings_that_a_replay_leaves_out_are_not_given_to_other_code(quark_cluster):
+    async def ticks(name):
+        if not quark.is_replaying():
+            present()
+        await quark.sleep(name, DAY)
+
+    @quark.task
+    async def offers() -> None:
+        await asyncio.gather(ticks("left"), ticks("right"))
+        runs.append(present())
+        await quark.sleep("offer", DAY)
+        runs.append(present())
+
+    began = quark.now()
+    assert await played(quark_cluster, offers) is None
+    assert [round((time - began) / timedelta(days=1)) for time in runs] == [1, 1, 2]
+
+
+async def test_a_deploy_that_adds_or_edits_a_reading_moves_no_deadline(quark_cluster):
+    @quark.task(name="has_a_deadline")
+    async def old() -> None:
+        runs.append(quark.now())
+        await quark.sleep("night", 2 * DAY)
+
+    @quark.task(name="has_a_deadline")
+    async def new() -> None:
+        added = quark.now()
+        edited = quark.now()
+        await quark.sleep("night", 2 * DAY)
+        runs.extend([added, edited])
+
+    async with quark_cluster.silo("a", tasks=[old]):
+        await old.astart()
+        await quark_cluster.advance(DAY)
+    async with quark_cluster.silo("b", tasks=[new]):
+        await quark_cluster.advance(DAY + 1)
+    assert runs == [runs[0]] * 3
+
+
+async def test_a_retry_by_hand_gives_the_failed_step_the_present_time_and_keeps_that(quark_cluster):
+    def post(signed_at):
+        runs.append(signed_at)
+        if len(runs) == 1:
+            raise ConnectionError
+
+    @quark.task(retry=quark.Retry(attempts=1))
+    async def signs() -> None:
+        await quark.step("first", nothing)
+        await quark.step("post", post, signed_at := quark.now())
+        await quark.sleep("night", DAY)
+        runs.append(signed_at)
+
+    async with quark_cluster.silo("a", tasks=[signs]):
+        job = await signs.astart()
+        with pytest.raises(quark.JobFailed):
+            await job.result(LIMIT)
+        await quark_cluster.advance(3600)
+        await asyncio.to_thread(job._find().retry, None, False)
+        await until("the second attempt", lambda: len(runs) == 2)
+        await quark_cluster.advance(DAY + 1)
+        await job.result(LIMIT)
+    assert runs[1] - runs[0] >= timedelta(hours=1) and runs[2] == runs[1]
 
 
 async def test_each_kind_of_request_is_made_once_and_keeps_its_answer(quark_cluster, each_store, caplog):

@@ -18,7 +18,7 @@ use crate::engine::limits::keeper;
 use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::silo_ended;
-use crate::rules::runs::{Halt, JobRun, recall, recall_time};
+use crate::rules::runs::{Halt, JobRun, digest, recall};
 use crate::rules::workflows::{Activity, Journal, Level, StepPath, Witness};
 use crate::values::letter::{Letter, OutgoingMessage};
 
@@ -173,11 +173,12 @@ impl Steps {
         recall(self.job(), self.level, request)
     }
 
-    /// Takes the time in Unix seconds, and returns that of the first run which has read the clock here. Not a stable interface.
+    /// Takes the time in Unix seconds, and returns the one that a replay gets at this place in the code. Not a stable interface.
     #[doc(hidden)]
     #[must_use]
-    pub fn recall_time(&self, now: f64) -> f64 {
-        recall_time(self.job(), self.level, now)
+    pub fn recall_time(&self, now: f64, place: &str) -> f64 {
+        let (place, bytes) = (digest(place.as_bytes()) as u64, now.to_le_bytes().to_vec().into());
+        self.journal().read_clock(self.level, place, bytes)[..].try_into().map_or(now, f64::from_le_bytes)
     }
 
     /// Returns what learns of the jobs that this one starts.

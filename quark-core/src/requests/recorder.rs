@@ -21,7 +21,7 @@ pub trait Recorder: Debug + Send + Sync {
 
 /// What identifies a request. Its options and its key do not.
 pub struct Asked<'a> {
-    /// `call`, `notification`, `start`, `message`, `signal`, `cancellation`, `search` or `time`.
+    /// `call`, `notification`, `start`, `message`, `signal`, `cancellation` or `search`.
     pub kind: &'static str,
     /// The type of an actor, or the name of a task.
     pub actor_type: &'a str,

@@ -31,7 +31,7 @@ pub(crate) use self::job_run::JobRun;
 pub(crate) use self::message::QueuedMessage;
 pub(crate) use self::purpose::Purpose;
 use self::recorder::RunRecorder;
-pub(crate) use self::recorder::{recall, recall_time};
+pub(crate) use self::recorder::recall;
 pub(crate) use self::run::{
     Context as RunContext, Ending, Event, Halt, MAX_CRASHES, Run, State, UNFIT_CALL, is_crash,
 };

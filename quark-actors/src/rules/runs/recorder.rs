@@ -53,17 +53,6 @@ pub(crate) fn recall(job: &Arc<JobRun>, level: Level, request: &Asked<'_>) -> Re
     }
 }
 
-/// Returns the time that an earlier run has got at this reading of the clock, or else `now`. A new reading holds no job.
-pub(crate) fn recall_time(job: &JobRun, level: Level, now: f64) -> f64 {
-    let asked = Asked { kind: "time", actor_type: "", id: "", name: "", encoding: "raw", arguments: &[] };
-    match job.journal().recall(level, false, || digests(&asked)) {
-        Recalled::Known(Ok(time)) => return time[..].try_into().map_or(now, f64::from_le_bytes),
-        Recalled::New(record) => job.journal().answer(level, record, &Ok(now.to_le_bytes().to_vec().into())),
-        _ => {}
-    }
-    now
-}
-
 fn described(&Asked { kind, actor_type, name, .. }: &Asked<'_>) -> String {
     match kind {
         "signal" => format!("the signal {name:?} to {actor_type}"),

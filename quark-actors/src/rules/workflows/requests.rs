@@ -7,6 +7,8 @@
 //! 3. **A record without an answer lets the request be made again.** It was in flight, or its transaction had not committed.
 //! 4. **An error counts as the answer once the code has gone on from it.** Otherwise no retry would get past it.
 //! 5. **A record ends at the sequential step that has followed it.** If a replay leaves the request out, a later one is still made.
+//! 6. **A reading of the clock is recorded too, but only a replay gets its record**, and a new one holds no job. A replay that finds none
+//!    for its place in the code gets that of the nearest other reading, so a deploy moves no deadline.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -27,6 +29,19 @@ pub(crate) const MAX_UNSTORED: usize = 32 << 20;
 const RECORD_BYTES: usize = 64;
 /// The size after which an entry takes no further record.
 const ENTRY_BYTES: usize = 256 << 10;
+
+/// The `digest` of each reading of the clock. Its `unordered_digest` is that of its place in the code.
+const CLOCK: u64 = 0;
+/// The bytes of unstored records beyond which a level keeps no further reading, so that a tight loop cannot fail its job.
+const CLOCK_BYTES: usize = 1 << 20;
+
+/// The code of a level asks for the time.
+pub(super) struct ClockReading {
+    pub(super) place: u64,
+    pub(super) now: Bytes,
+    pub(super) is_replaying: bool,
+    pub(super) is_beside_step: bool,
+}
 
 /// One request. It is stored, so its form is frozen.
 #[derive(Clone, PartialEq, Message)]
@@ -92,6 +107,8 @@ struct OfLevel {
     bytes: usize,
     /// The last number that was given out when it came to its last step.
     followed: u64,
+    /// The number of the record from which its replay has last got a time.
+    last_reading: u64,
 }
 
 impl OfLevel {
@@ -197,6 +214,32 @@ impl Requests {
             }
             _ => {}
         }
+    }
+
+    /// Returns the time for a reading. One outside of a replay replaces the record of an earlier run.
+    pub(super) fn read_clock(
+        &mut self,
+        at @ (path, level): (&StepPath, Level),
+        ClockReading { place, now, is_replaying, is_beside_step }: ClockReading,
+        has_come_to: impl Fn(&StepPath) -> bool,
+    ) -> Bytes {
+        let taken = self.take(at, [CLOCK, place], &has_come_to);
+        let (from, mut time) = (self.of_level(path, level).last_reading, now);
+        if is_replaying {
+            let is_near = |record: &&Record| {
+                record.digest == CLOCK
+                    && !record.before.is_empty()
+                    && !has_come_to(&record.before.as_str().into())
+            };
+            let nearest = || self.stored.get(path)?.range(from..).map(|(_, record)| record).find(is_near);
+            let found = taken.as_ref().or_else(nearest).and_then(|it| Some((it.number, it.value.clone()?)));
+            (self.of_level(path, level).last_reading, time) = found.unwrap_or((self.last_number, time));
+        }
+        let is_new = !(is_replaying && taken.is_some()) && self.of_level(path, level).bytes < CLOCK_BYTES;
+        if is_new && let Some(record) = taken.or_else(|| self.add(at, [CLOCK, place], is_beside_step)) {
+            self.answer(level, record, &Ok(time.clone()));
+        }
+        time
     }
 
     /// Records that a level has come to a step. Returns false if it has made more requests than it could keep.

@@ -1,9 +1,16 @@
 """``quark.now``, whose answers a workflow records."""
 
+import linecache
+import sys
 from datetime import datetime, timezone
+from types import FrameType
+from typing import Optional
 
 from .._runtime import clock
-from .step_levels import running_steps
+from .step_levels import last_in_branch, running_steps
+
+#: The most callers that tell one reading from another, so that a helper which returns the time does not hide them.
+_CALLERS = 4
 
 
 def now() -> datetime:
@@ -13,4 +20,17 @@ def now() -> datetime:
     actor it is the time of the store, by which reminders and messages become due.
     """
     time, steps = clock.now(), running_steps()
-    return time if steps is None else datetime.fromtimestamp(steps.recall_time(time.timestamp()), timezone.utc)
+    if steps is None:
+        return time
+    return datetime.fromtimestamp(steps.recall_time(time.timestamp(), _place(sys._getframe(1))), timezone.utc)
+
+
+def _place(frame: Optional[FrameType]) -> str:
+    """Names the branch, and the running lines by their text, which outlasts most deploys."""
+    lines = [last_in_branch.get()[1]]
+    while frame is not None and len(lines) <= _CALLERS:
+        if str(frame.f_globals.get("__name__")).partition(".")[0] in ("quark", "asyncio"):
+            break
+        lines.append(linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip())
+        frame = frame.f_back
+    return ascii(lines)

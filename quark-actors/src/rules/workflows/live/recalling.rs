@@ -8,7 +8,7 @@ use crate::rules::workflows::clean_up::Phase;
 use crate::rules::workflows::entries::Entry;
 use crate::rules::workflows::open_steps::Level;
 use crate::rules::workflows::path::StepPath;
-use crate::rules::workflows::requests::Record;
+use crate::rules::workflows::requests::{ClockReading, Record};
 
 /// What the journal says of a request.
 pub(crate) enum Recalled {
@@ -58,6 +58,16 @@ impl Journal {
         requests
             .add((&path, level), digests, open.has_inner(level))
             .map_or(Recalled::Unrecorded, Recalled::New)
+    }
+
+    /// Takes the time and the digest of the place in the code that reads it. Returns the time that this code gets.
+    pub(crate) fn read_clock(&self, level: Level, place: u64, now: Bytes) -> Bytes {
+        let is_replaying = self.is_replaying(level);
+        let Inner { open, requests, .. } = &mut *self.lock();
+        let is_recorded = |_: &_| open.goes_on(level) && self.stage.get() < Stage::Left;
+        let Some(path) = open.path_of(level).filter(is_recorded) else { return now };
+        let reading = ClockReading { place, now, is_replaying, is_beside_step: open.has_inner(level) };
+        requests.read_clock((path, level), reading, |step| open.has_come_to(level.step(), step))
     }
 
     pub(crate) fn answer(&self, level: Level, record: Record, answer: &Result<Bytes>) {
