@@ -59,17 +59,23 @@ class _Transaction(NamedTuple):
     written: object = None
 
 
+def _driver_of(value: object) -> str:
+    """Returns an empty string for any other value."""
+    kind: type = type(value)
+    return _driver_of_class(kind)
+
+
 @functools.lru_cache(maxsize=1024)
-def _driver_of(kind: type) -> Optional[str]:
+def _driver_of_class(kind: type) -> str:
     names = (f"{base.__module__.partition('.')[0]}.{base.__name__}" for base in kind.__mro__)
-    return next((_DRIVERS[name] for name in names if name in _DRIVERS), None)
+    return next((_DRIVERS[name] for name in names if name in _DRIVERS), "")
 
 
 class _Use:
     """The use of a connection by one step, or by several that overlap."""
 
     def __init__(self, connection: Any) -> None:
-        self._connection, self.driver = connection, _driver_of(type(connection))
+        self._connection, self.driver = connection, _driver_of(connection)
         self.steps, self.before, self.is_shared = 0, _Transaction(is_open=True), False
 
     async def transaction(self) -> _Transaction:
@@ -138,10 +144,10 @@ class GivenConnections:
                 given.append(cell.cell_contents)
         self._connections: dict[_Key, Any] = {}
         for value in given:
-            if driver := _driver_of(type(value)):
+            if driver := _driver_of(value):
                 connection = getattr(value, _ATTRIBUTES[driver], None) if driver in _ATTRIBUTES else value
                 shared = [*getattr(function, "__globals__", {}).values()]
-                if _driver_of(type(connection)) and not any(one is value or one is connection for one in shared):
+                if _driver_of(connection) and not any(one is value or one is connection for one in shared):
                     self._connections[id(connection), depth] = connection
         self._uses: dict[_Key, _Use] = {}
         self._left: dict[_Key, _Transaction] = {} if before is None else before._left
@@ -170,7 +176,7 @@ class GivenConnections:
     async def _begin(self, can_await: bool) -> None:
         with _lock:
             for key, connection in self._connections.items():
-                if can_await or _driver_of(type(connection)) not in _AWAITED:
+                if can_await or _driver_of(connection) not in _AWAITED:
                     use = self._uses[key] = _uses.setdefault(key, _Use(connection))
                     use.steps += 1
                     use.is_shared |= self._is_in_branch or use.steps > 1
