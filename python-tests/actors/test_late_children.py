@@ -56,6 +56,29 @@ async def test_only_the_children_whose_work_may_be_half_done_run_again(quark_clu
         assert await job.result(LIMIT) == ["first", "again", "again"]
 
 
+async def test_one_that_loses_its_race_is_compensated(quark_cluster):
+    @quark.task
+    def take_row_back(result: str) -> None:
+        runs.append(f"undo {result}")
+
+    @quark.task
+    async def races_rows() -> None:
+        slow = quark.step("works on", late_row, "works on").undo(take_row_back, quark.RESULT)
+        await quark.race("rows", slow, quark.step("asks", late_row, "asks"), quark.until("enough"))
+
+    may_end.clear()
+    async with quark_cluster.silo("a", tasks=[races_rows, late_row, take_row_back]):
+        job = await races_rows.astart()
+        await until("both children run", lambda: len(runs) == 2)
+        await job.signal("enough")
+        [asks] = [late_row.ajob(step.child) for step in await job.steps() if step.name == "rows/asks"]
+        assert await end_of(asks) == "cancelled"
+        may_end.set()
+        await job.result(LIMIT)
+        assert (await job.info()).doubts == ()
+        await until("the compensation", lambda: "undo first" in runs)
+
+
 async def test_a_child_that_is_cancelled_itself_stays_cancelled(quark_cluster):
     @quark.task
     async def one_late_row() -> str:

@@ -16,10 +16,7 @@ use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobCondition;
 
 fn cancelled(children: &[JobId]) -> Vec<RowChange> {
-    children
-        .iter()
-        .map(|child| verdicts::cancelled(child, "was cancelled, because it has lost a race"))
-        .collect()
+    children.iter().map(|child| verdicts::cancelled(child, verdicts::HAS_LOST_RACE)).collect()
 }
 
 /// Returns the place in a race of a step that has just begun, or ends a step that cannot be a branch.

@@ -19,9 +19,10 @@ pub(crate) const BY_CALLER: &str = "was cancelled";
 /// How a child was cancelled for the sake of its parent.
 pub(crate) const WITH_PARENT: &str = "was cancelled with its parent";
 pub(crate) const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
+pub(crate) const HAS_LOST_RACE: &str = "was cancelled, because it has lost a race";
 
 pub(crate) fn is_for_parent(verdict: &Error) -> bool {
-    [WITH_PARENT, PARENT_HAS_ENDED].contains(&verdict.message())
+    [WITH_PARENT, PARENT_HAS_ENDED, HAS_LOST_RACE].contains(&verdict.message())
 }
 
 /// Returns true for a verdict that also holds for the job's successors: any cancellation, but no time limit.
