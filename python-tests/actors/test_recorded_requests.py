@@ -128,19 +128,41 @@ async def test_readings_that_a_replay_leaves_out_are_not_given_to_other_code(qua
     assert [round((time - began) / timedelta(days=1)) for time in runs] == [1, 1, 2]
 
 
-async def test_a_deploy_that_adds_or_edits_a_reading_moves_no_deadline(quark_cluster):
-    @quark.task(name="has_a_deadline")
-    async def old() -> None:
+async def test_a_branch_that_has_ended_keeps_its_time(quark_cluster):
+    async def signs(days):
+        await quark.sleep(f"signature {days}", days * DAY)
+        await recorded_mail.astart(time := quark.now())
+        return time
+
+    @quark.task
+    async def collects() -> list:
+        return await asyncio.gather(*map(signs, [1, 2, 3]))
+
+    times = await played(quark_cluster, collects, days=4)
+    assert times == runs and [round((time - times[0]) / timedelta(days=1)) for time in times] == [0, 1, 2]
+
+
+@pytest.mark.parametrize("is_in_branch", [False, True])
+async def test_a_deploy_that_adds_or_edits_a_reading_moves_no_deadline(quark_cluster, is_in_branch):
+    async def before():
         runs.append(quark.now())
         await quark.sleep("night", 2 * DAY)
 
-    @quark.task(name="has_a_deadline")
-    async def new() -> None:
+    async def after():
         added = quark.now()
         edited = quark.now()
+        assert any(quark.now() > edited for _ in range(9)), "a loop comes to the present"
         await quark.sleep("night", 2 * DAY)
         runs.extend([added, edited])
 
+    def release(code):
+        @quark.task(name="has_a_deadline")
+        async def job() -> None:
+            await (asyncio.gather(code()) if is_in_branch else code())
+
+        return job
+
+    old, new = release(before), release(after)
     async with quark_cluster.silo("a", tasks=[old]):
         await old.astart()
         await quark_cluster.advance(DAY)

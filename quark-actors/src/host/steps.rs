@@ -176,9 +176,10 @@ impl Steps {
     /// Takes the time in Unix seconds, and returns the one that a replay gets at this place in the code. Not a stable interface.
     #[doc(hidden)]
     #[must_use]
-    pub fn recall_time(&self, now: f64, place: &str) -> f64 {
-        let (place, bytes) = (digest(place.as_bytes()) as u64, now.to_le_bytes().to_vec().into());
-        self.journal().read_clock(self.level, place, bytes)[..].try_into().map_or(now, f64::from_le_bytes)
+    pub fn recall_time(&self, now: f64, branch: &str, lines: &str) -> f64 {
+        let digests = ["", lines].map(|lines| digest(["time", branch, lines].join("\n").as_bytes()) as u64);
+        let bytes = now.to_le_bytes().to_vec().into();
+        self.journal().read_clock(self.level, digests, bytes)[..].try_into().map_or(now, f64::from_le_bytes)
     }
 
     /// Returns what learns of the jobs that this one starts.

@@ -177,8 +177,8 @@ impl Steps {
         Recordings::of(py, vec![self.0.recall(&signal_of(signal)?.asked(task, id))])
     }
 
-    fn recall_time(&self, now: f64, place: &str) -> f64 {
-        self.0.recall_time(now, place)
+    fn recall_time(&self, now: f64, branch: &str, lines: &str) -> f64 {
+        self.0.recall_time(now, branch, lines)
     }
 
     fn witness(&self) -> Witness {

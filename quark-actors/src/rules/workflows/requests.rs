@@ -7,8 +7,8 @@
 //! 3. **A record without an answer lets the request be made again.** It was in flight, or its transaction had not committed.
 //! 4. **An error counts as the answer once the code has gone on from it.** Otherwise no retry would get past it.
 //! 5. **A record ends at the sequential step that has followed it.** If a replay leaves the request out, a later one is still made.
-//! 6. **A reading of the clock is recorded too, but only a replay gets its record**, and a new one holds no job. A replay that finds none
-//!    for its place in the code gets that of the nearest other reading, so a deploy moves no deadline.
+//! 6. **A reading of the clock is recorded too, and a new one holds no job.** On its way to a stored step, a replay that finds no
+//!    record for a place in the code gets the time of the nearest other reading.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -30,14 +30,13 @@ const RECORD_BYTES: usize = 64;
 /// The size after which an entry takes no further record.
 const ENTRY_BYTES: usize = 256 << 10;
 
-/// The `digest` of each reading of the clock. Its `unordered_digest` is that of its place in the code.
-const CLOCK: u64 = 0;
 /// The bytes of unstored records beyond which a level keeps no further reading, so that a tight loop cannot fail its job.
 const CLOCK_BYTES: usize = 1 << 20;
 
 /// The code of a level asks for the time.
 pub(super) struct ClockReading {
-    pub(super) place: u64,
+    /// Those of its branch, and of its place in the code of that.
+    pub(super) digests: [u64; 2],
     pub(super) now: Bytes,
     pub(super) is_replaying: bool,
     pub(super) is_beside_step: bool,
@@ -83,6 +82,10 @@ impl Record {
             .or_else(|| self.value.clone().map(Ok))
     }
 
+    fn is_valid(&self, has_come_to: impl Fn(&StepPath) -> bool) -> bool {
+        self.before.is_empty() || !has_come_to(&self.before.as_str().into())
+    }
+
     fn has_answer(&self) -> bool {
         self.value.is_some() || self.error.is_some()
     }
@@ -109,6 +112,8 @@ struct OfLevel {
     followed: u64,
     /// The number of the record from which its replay has last got a time.
     last_reading: u64,
+    /// For each place in the code, the number of the first record whose time it may yet borrow.
+    borrows_from: HashMap<u64, u64>,
 }
 
 impl OfLevel {
@@ -173,8 +178,7 @@ impl Requests {
         has_come_to: impl Fn(&StepPath) -> bool,
     ) -> Option<Record> {
         let similar = self.of_level(path, level).left.get_mut(&unordered_digest)?;
-        let is_valid =
-            |record: &Record| record.before.is_empty() || !has_come_to(&record.before.as_str().into());
+        let is_valid = |record: &Record| record.is_valid(&has_come_to);
         let equal = similar.iter().position(|record| record.digest == digest && is_valid(record));
         similar.remove(equal.or_else(|| similar.iter().position(is_valid))?)
     }
@@ -216,29 +220,42 @@ impl Requests {
         }
     }
 
-    /// Returns the time for a reading. One outside of a replay replaces the record of an earlier run.
+    /// Returns the time for a reading.
     pub(super) fn read_clock(
         &mut self,
-        at @ (path, level): (&StepPath, Level),
-        ClockReading { place, now, is_replaying, is_beside_step }: ClockReading,
+        at: (&StepPath, Level),
+        ClockReading { digests, now, is_replaying, is_beside_step }: ClockReading,
         has_come_to: impl Fn(&StepPath) -> bool,
     ) -> Bytes {
-        let taken = self.take(at, [CLOCK, place], &has_come_to);
-        let (from, mut time) = (self.of_level(path, level).last_reading, now);
-        if is_replaying {
-            let is_near = |record: &&Record| {
-                record.digest == CLOCK
-                    && !record.before.is_empty()
-                    && !has_come_to(&record.before.as_str().into())
-            };
-            let nearest = || self.stored.get(path)?.range(from..).map(|(_, record)| record).find(is_near);
-            let found = taken.as_ref().or_else(nearest).and_then(|it| Some((it.number, it.value.clone()?)));
-            (self.of_level(path, level).last_reading, time) = found.unwrap_or((self.last_number, time));
+        let taken = self.take(at, digests, &has_come_to);
+        // If the step that has followed it is no longer ahead, a retry has forgotten that step.
+        let kept = taken.as_ref().filter(|record| is_replaying || record.before.is_empty());
+        if let Some(Record { number, value: Some(time), .. }) = kept {
+            self.of_level(at.0, at.1).last_reading = *number;
+            return time.clone();
         }
-        let is_new = !(is_replaying && taken.is_some()) && self.of_level(path, level).bytes < CLOCK_BYTES;
-        if is_new && let Some(record) = taken.or_else(|| self.add(at, [CLOCK, place], is_beside_step)) {
-            self.answer(level, record, &Ok(time.clone()));
+        let time = is_replaying.then(|| self.borrow_time(at, digests, has_come_to)).flatten().unwrap_or(now);
+        if self.of_level(at.0, at.1).bytes < CLOCK_BYTES
+            && let Some(record) = taken.or_else(|| self.add(at, digests, is_beside_step))
+        {
+            self.answer(at.1, record, &Ok(time.clone()));
         }
+        time
+    }
+
+    /// Returns that of the nearest reading of the same branch. One place gets each only once, so that a loop comes to the present.
+    fn borrow_time(
+        &mut self,
+        (path, level): (&StepPath, Level),
+        [branch, place]: [u64; 2],
+        has_come_to: impl Fn(&StepPath) -> bool,
+    ) -> Option<Bytes> {
+        let own = self.of_level(path, level);
+        let from = own.last_reading.max(own.borrows_from.get(&place).copied().unwrap_or(0));
+        let is_near = |record: &&Record| record.digest == branch && record.is_valid(&has_come_to);
+        let found = self.stored.get(path)?.range(from..).map(|(_, record)| record).find(is_near);
+        let (number, time) = found.map_or((self.last_number, None), |it| (it.number, it.value.clone()));
+        self.of_level(path, level).borrows_from.insert(place, number + 1);
         time
     }
 

@@ -22,13 +22,14 @@ def now() -> datetime:
     time, steps = clock.now(), running_steps()
     if steps is None:
         return time
-    return datetime.fromtimestamp(steps.recall_time(time.timestamp(), _place(sys._getframe(1))), timezone.utc)
+    recalled = steps.recall_time(time.timestamp(), last_in_branch.get()[1], _running_lines(sys._getframe(1)))
+    return datetime.fromtimestamp(recalled, timezone.utc)
 
 
-def _place(frame: Optional[FrameType]) -> str:
-    """Names the branch, and the running lines by their text, which outlasts most deploys."""
-    lines = [last_in_branch.get()[1]]
-    while frame is not None and len(lines) <= _CALLERS:
+def _running_lines(frame: Optional[FrameType]) -> str:
+    """Returns their text, which outlasts more deploys than their numbers."""
+    lines: list[str] = []
+    while frame is not None and len(lines) < _CALLERS:
         if str(frame.f_globals.get("__name__")).partition(".")[0] in ("quark", "asyncio"):
             break
         lines.append(linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip())

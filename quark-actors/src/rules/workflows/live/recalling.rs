@@ -60,13 +60,13 @@ impl Journal {
             .map_or(Recalled::Unrecorded, Recalled::New)
     }
 
-    /// Takes the time and the digest of the place in the code that reads it. Returns the time that this code gets.
-    pub(crate) fn read_clock(&self, level: Level, place: u64, now: Bytes) -> Bytes {
+    /// Takes the time and the [digests](ClockReading::digests) of the code that reads it. Returns the time that this code gets.
+    pub(crate) fn read_clock(&self, level: Level, digests: [u64; 2], now: Bytes) -> Bytes {
         let is_replaying = self.is_replaying(level);
         let Inner { open, requests, .. } = &mut *self.lock();
         let is_recorded = |_: &_| open.goes_on(level) && self.stage.get() < Stage::Left;
         let Some(path) = open.path_of(level).filter(is_recorded) else { return now };
-        let reading = ClockReading { place, now, is_replaying, is_beside_step: open.has_inner(level) };
+        let reading = ClockReading { digests, now, is_replaying, is_beside_step: open.has_inner(level) };
         requests.read_clock((path, level), reading, |step| open.has_come_to(level.step(), step))
     }
 
