@@ -58,6 +58,7 @@ def test_a_stop_waits_for_tasks_and_steps_and_begins_no_further_step():
         note("go on")
         assert one.process.wait(LIMIT) == 0
     assert [job.status() for job in (*jobs, late)] == ["done", "done", "queued", "queued"]
+    assert "interrupted" not in one.text
     assert "next step" not in noted()
     with worker("stoppers"):
         jobs[2].result(LIMIT)

@@ -162,6 +162,9 @@ impl<'a> TaskLog<'a> {
             (Ending::Released, Some(error)) => {
                 self.warn(&format!("failed, and runs again to finish its steps with a compensation: {error}"));
             }
+            (Ending::Released, _) if self.has_steps() && self.run.read(|run| run.history().interruption.is_none()) => {
+                self.inform(|| "stops between its steps, and resumes on the next worker".to_owned());
+            }
             (Ending::Released, _) if self.has_steps() => {
                 self.warn("was interrupted, and resumes on the next worker");
             }
