@@ -11,6 +11,7 @@ import pytest
 import quark
 from boxes import fresh, gate, runs  # noqa: F401
 from flows import DAY, Flow, beginnings, no_results, results, silo, start, work  # noqa: F401
+from quark._runtime import clock
 from support import LIMIT, until
 from time_limits import keep_waiting
 
@@ -110,7 +111,7 @@ async def test_a_run_that_may_not_be_idle_is_due_again_and_each_replay_rests_lon
         await asyncio.Event().wait()
 
     async def script(self):
-        minutes.append(round((quark.now() - began).total_seconds() / 60))
+        minutes.append(round((clock.now() - began).total_seconds() / 60))
         runs.append(task := asyncio.create_task(forgotten()))
         try:
             await quark.until("stop")

@@ -12,13 +12,14 @@ from boxes import gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from flows import DAY, Flow, beginnings, results, start, work
 from flows import no_results, silo  # noqa: F401
+from quark._runtime import clock
 from support import LIMIT, until
 from time_limits import keep_waiting
 
 
 async def test_a_job_of_a_month_goes_through_a_deploy_that_adds_and_reorders_steps(quark_cluster, each_store):
     async def day() -> float:
-        return round((quark.now() - began) / timedelta(days=1))
+        return round((clock.now() - began) / timedelta(days=1))
 
     async def script(self):
         names = ["b", "new", "a"] if self.silo.silo_id == "deployed" else ["a", "b", "removed"]

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import sys
+import time
 from datetime import timedelta
 from typing import Dict, List
 
@@ -324,7 +325,7 @@ async def test_a_prompt_that_differs_when_the_job_goes_on_keeps_its_answers_with
     agent = agent_of(calling(), name=f"clock {id(world)}")
 
     async def work(actor):
-        return await then_sleeping((agent, f"it is {quark.now()}"), (agent, "go"), (agent, "go"))(actor)
+        return await then_sleeping((agent, f"it is {time.time_ns()}"), (agent, "go"), (agent, "go"))(actor)
 
     job = await world.start(work)
     await world.advance(minutes=1)

@@ -11,6 +11,7 @@
 
 import contextlib
 import functools
+import inspect
 import sys
 import threading
 import types
@@ -139,9 +140,9 @@ class GivenConnections:
         """`before` is that of the step's last attempt in this run."""
         self._is_in_branch = is_in_branch
         given = [*arguments, getattr(function, "__self__", None)]
-        for cell in function.__closure__ or () if type(function) is types.FunctionType else ():
-            with contextlib.suppress(ValueError):  # Its variable has no value yet.
-                given.append(cell.cell_contents)
+        if type(function) is types.FunctionType and function.__code__.co_freevars:
+            with contextlib.suppress(ValueError):  # One of them has no value yet.
+                given += inspect.getclosurevars(function).nonlocals.values()
         self._connections: dict[_Key, Any] = {}
         for value in given:
             if driver := _driver_of(value):
